@@ -89,6 +89,8 @@ mutants! {
     ClientsWaitForSlowDisk = "a member with a slow disk applies nothing ahead of its log",
     DiskJudgedAlone = "a disk counts as sick although those of a quorum are as slow",
     SnapshotAheadOfLog = "a snapshot is completed before the log has all transactions that it shows",
+    WatermarkStalls = "durableZxid is not raised after an fsync, so a lost log goes unnoticed",
+    WatermarkNotLowered = "durableZxid stays above the end of a truncated log",
     LineageIgnored = "a member does not compare its lineage with those of its peers",
     ProgressIgnored = "a member counts although a peer knows that it has acknowledged more than it has",
     IncompleteVoterCounts = "a member whose files are an incomplete copy counts like an intact one",

@@ -59,8 +59,10 @@ counters! {
     FilesRemoved = "directories removed under the running server",
     StandaloneRun = "standalone run on a member's directory",
     ServerListChanged = "start with five server lines in place of three",
+    MemoryFlip = "bit flipped in memory",
+    Rejoin = "directory emptied by recover --rejoin",
     LearnerDiverged = "strict: transaction applied wrongly by a learner",
-    LeaderDiverged = "strict: transaction applied wrongly by a new leader",
+    LeaderDiverged = "strict: transaction applied wrongly by a leader",
     MajorityWiped = "disaster: all members but one wiped",
 }
 

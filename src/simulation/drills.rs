@@ -8,7 +8,7 @@ use super::inject::copies::{self, Image, LiveCopy};
 use super::inject::damage::{self, Damage};
 use super::inject::operator::{start_all, stop_all};
 use super::inject::{exceed_budget, victim};
-use super::phases::{RECOVERY_MS, Run, Stuck};
+use super::phases::{RECOVERY_MS, Run, Stuck, VERIFY_MS};
 use super::world::World;
 use crate::consensus::zab::Voters;
 use rand::rngs::StdRng;
@@ -29,6 +29,8 @@ pub enum Drill {
     CommonMishap,
     /// The tree of one member changes in memory.
     Divergence,
+    /// The same after the last transaction.
+    IdleCorruption,
     /// The newest log of a standalone server is missing for a while.
     MissingLog,
     /// The directories of a running standalone server are removed.
@@ -46,7 +48,9 @@ impl Drill {
         use Drill::*;
         let choices: &[Drill] = match mode {
             FaultMode::Strict if is_standalone => &[MissingLog, Rescue],
-            FaultMode::Strict => &[LaggingQuorum, LaggingQuorum, ForeignMember, CommonMishap, Divergence, Divergence],
+            FaultMode::Strict => {
+                &[LaggingQuorum, LaggingQuorum, ForeignMember, CommonMishap, Divergence, Divergence, IdleCorruption]
+            }
             FaultMode::Disaster => &[LaggingQuorum, ForeignMember, MajorityWiped, ScaleToOne, RestoreAll],
         };
         *choices.choose(random).expect("no list is empty")
@@ -59,6 +63,7 @@ impl Run {
         let is_awake =
             |world: &World| world.all_processes(|p| p.paused_until.max(p.reactors_paused_until()) < world.now);
         self.expect(RECOVERY_MS, &is_awake, "a server does not start")?;
+        self.reaches(VERIFY_MS, &|world| world.all_processes(|p| !p.has_flipped_bit));
         self.write_for(RECORD_MS)?;
         self.expect(RECOVERY_MS, &|world| world.commits() && world.is_repaired(), "the ensemble is not healthy")?;
         self.world.say(0, format_args!("and all others begin the drill {drill:?}"));
@@ -67,6 +72,7 @@ impl Run {
             Drill::ForeignMember => self.start_foreign_member()?,
             Drill::CommonMishap => self.cause_common_mishap(),
             Drill::Divergence => self.cause_divergence()?,
+            Drill::IdleCorruption => return self.corrupt_idle_tree(),
             Drill::MissingLog => self.hide_newest_log(),
             Drill::Rescue => self.world.lose_files(0),
             Drill::MajorityWiped => self.wipe_majority(),
@@ -74,7 +80,7 @@ impl Run {
             Drill::RestoreAll => self.restore_all()?,
         }
         start_all(&mut self.world);
-        Ok(())
+        self.recover()
     }
 
     /// Waits for a write, and then for `ms`.
@@ -230,6 +236,20 @@ impl Run {
         };
         let are_right = |world: &World| world.commits() && world.all_processes(|p| is_right(world, p));
         self.expect(RECOVERY_MS, &are_right, "a corrupted tree is not repaired")
+    }
+
+    /// The final comparison shows whether the tree was repaired.
+    fn corrupt_idle_tree(&mut self) -> Result<(), Stuck> {
+        self.settle()?;
+        let n = victim(&mut self.world);
+        if self.world.chance(0.5) {
+            self.world.flip_bit(n);
+        } else if let Some(p) = self.world.nodes[n].process.take() {
+            self.world.misapply(&p);
+            self.world.nodes[n].process = Some(p);
+        }
+        self.run_for(VERIFY_MS);
+        Ok(())
     }
 
     /// The survivor may also be unable to read one of its files.

@@ -17,6 +17,9 @@ const OPERATOR_MS: i64 = 4_000;
 /// How long each of the later phases may take.
 const PHASE_MS: i64 = 10_000;
 
+/// How long a corrupted tree may go unnoticed.
+pub const VERIFY_MS: i64 = 3_000;
+
 /// What has not happened in time.
 pub type Stuck = &'static str;
 
@@ -67,10 +70,11 @@ impl Run {
         self.recover()?;
         if let Some(drill) = self.world.plan.drill {
             self.drill(drill)?;
-            self.recover()?;
         } else if self.world.plan.mode == FaultMode::Strict {
             self.try_single_fault();
         }
+        // A transaction may have overwritten the bit, and then no rebuild follows.
+        self.reaches(VERIFY_MS, &|world| world.all_processes(|p| !p.has_flipped_bit));
         self.settle()
     }
 
@@ -78,7 +82,7 @@ impl Run {
         (0..self.world.clients.len()).for_each(|c| self.world.restart_client(c));
     }
 
-    fn recover(&mut self) -> Result<(), Stuck> {
+    pub fn recover(&mut self) -> Result<(), Stuck> {
         if !self.world.history.is_single() {
             return self.recover_from_disaster();
         }
@@ -103,8 +107,7 @@ impl Run {
         if self.reaches(OPERATOR_MS, &World::serves) {
             self.world.reach(Situation::RecoveredAlone);
         } else if !self.world.has_failed() {
-            let Some(chosen) = operator::choose_history(&mut self.world) else { return Err("OLD: needs operator") };
-            self.world.switch_on(chosen);
+            operator::choose_history(&mut self.world);
             self.run_for(150);
             operator::start_all(&mut self.world);
             self.expect(RECOVERY_MS, &World::serves, "the ensemble does not serve after the operator's choice")?;
@@ -114,7 +117,8 @@ impl Run {
         self.expect(RECOVERY_MS, &World::commits, "the ensemble has served, and does not commit")
     }
 
-    fn settle(&mut self) -> Result<(), Stuck> {
+    /// Stops the clients, and waits until nothing changes any more.
+    pub fn settle(&mut self) -> Result<(), Stuck> {
         self.world.clients.iter_mut().for_each(|client| client.is_stopped = true);
         let is_answered = |world: &World| world.clients.iter().all(|client| !client.waits());
         self.expect(PHASE_MS, &is_answered, "a client's request is neither answered nor dropped with its connection")?;

@@ -23,6 +23,7 @@ use crate::disk::fs::dirs::{Dirs, length};
 use crate::disk::fs::error::StoreError;
 use crate::disk::fs::set_aside::remove;
 use crate::disk::fs::{Disk, DiskFile, read_small};
+use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 
 /// The name of the file. It must not start with `log` or `snapshot`: Apache ZooKeeper purges and checks those names.
@@ -331,6 +332,9 @@ impl<F: DiskFile> OpenWatermark<F> {
 
     /// Records that the log has been synced up to a transaction. Does not sync.
     pub fn raise(&mut self, dirs: &Dirs, last: Durable) {
+        if mutant::is(Mutant::WatermarkStalls) {
+            return;
+        }
         self.time_ms = self.time_ms.max(last.time_ms);
         if let Err(error) = Line::Last.write(&self.file, Some((last.zxid.0, self.time_ms)))
             && !std::mem::replace(&mut self.has_warned, true)
@@ -349,6 +353,9 @@ impl<F: DiskFile> OpenWatermark<F> {
 /// Lowers the watermark durably before the transactions after `zxid` are removed on purpose. Returns whether it was
 /// above `zxid`.
 pub(crate) fn lower_watermark<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<bool, StoreError> {
+    if mutant::is(Mutant::WatermarkNotLowered) {
+        return Ok(false);
+    }
     // Ignore the epoch files, because a tool may have been given only the log directory.
     let first_line = read_small(disk, &path_in(dirs), LINE).unwrap_or_default();
     let Some((_, time_ms)) = Line::Last.decode(&first_line).filter(|(last, _)| Zxid(*last) > zxid) else {

@@ -316,7 +316,8 @@ impl Check<'_> {
     /// What a start would find is what is in memory (D8).
     pub fn compare_with_disk(&mut self, p: &Process) {
         let files = &self.state.files[p.n];
-        if files.is_damaged || files.is_diverged || files.has_wrong_digests || p.status.is_stopping {
+        if files.is_damaged || files.is_diverged || files.has_wrong_digests || p.has_flipped_bit || p.status.is_stopping
+        {
             return;
         }
         let (disk, dirs, last) = (&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), p.tree().zxid());

@@ -45,6 +45,8 @@ pub struct Checker {
     uncountable: HashSet<u64>,
     holds: HashMap<u64, holding::Hold>,
     last_role: u64,
+    /// A member has applied a transaction wrongly. Its leader cannot know which of them differs.
+    has_dispute: bool,
     trace: Option<Vec<Step>>,
     /// Whether the single rules D1 to D4 and D9 are checked, or only their consequences.
     checks_rules: bool,
@@ -58,6 +60,7 @@ impl Checker {
             uncountable: HashSet::new(),
             holds: HashMap::new(),
             last_role: 0,
+            has_dispute: false,
             // The model describes Zab. A standalone server reuses the zxids that a crash has lost.
             trace: (options.traced && !plan.is_standalone).then(Vec::new),
             checks_rules: !options.consequences_only,

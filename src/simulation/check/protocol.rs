@@ -362,7 +362,7 @@ impl Check<'_> {
             let (last, files) = (p.role.last, &self.state.files[p.n]);
             if files.is_lost {
                 return self.rule(p.n, vote.zxid == Zxid(-1), format_args!("H1: votes, and has lost its data"));
-            } else if (files.is_harmed || files.is_diverged) && vote.zxid < last {
+            } else if (files.is_harmed || self.state.has_dispute) && vote.zxid < last {
                 return;
             }
             self.rule(p.n, vote.zxid == last, format_args!("D9: votes with {}, and has {last}", vote.zxid));

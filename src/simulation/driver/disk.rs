@@ -273,6 +273,7 @@ impl World {
                 reloaded(loaded, None)
             }
             Job::RebuildTree(last) => {
+                self.check().rebuilds(p);
                 self.finish_snapshot(p);
                 Done::Rebuilt(Box::new(storage.rebuild_tree(last, |empty| p.shared.tree.replace(empty))?))
             }
@@ -307,6 +308,7 @@ impl World {
         }
         p.disk.is_syncing &=
             !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed | Done::Rebuilt(_));
+        p.has_flipped_bit &= !matches!(*done, Done::Rebuilt(_));
         let is_deferred = p.member.is_blocked();
         self.step(p, Input::JobDone(*done))?;
         if is_flush && !is_deferred && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {

@@ -6,6 +6,7 @@ use crate::disk::fs::sim_disk::Faults as DiskFaults;
 use crate::simulation::check::Harm;
 use crate::simulation::coverage::Fault;
 use crate::simulation::world::{Event, World};
+use crate::state::tree::Flip;
 
 impl World {
     pub(super) fn risk_power_cut(&mut self, n: usize, probability: f64, calls: usize) {
@@ -62,6 +63,19 @@ impl World {
         let is_sending = self.plan.settings.force_snapshot_sync || p.links.values().any(|link| link.sends_snapshot());
         if std::mem::take(&mut self.corrupts_next_leader) && (0..self.nodes.len()).all(has_data) && !is_sending {
             self.misapply(p);
+        }
+    }
+
+    /// A bit flips in the tree of a serving server, and no checksum changes. No reply shows that bit.
+    pub fn flip_bit(&mut self, n: usize) {
+        let what = Flip::ALL[self.index(Flip::ALL.len())];
+        let path =
+            if matches!(what, Flip::Data | Flip::Acl) { self.plan.unread_node() } else { "/zookeeper/quota".into() };
+        let Some(p) = self.nodes[n].process.as_mut().filter(|p| p.commits() && !p.has_flipped_bit) else { return };
+        if p.shared.tree.borrow_mut().flip(&path, what) {
+            p.has_flipped_bit = true;
+            self.count(Fault::MemoryFlip);
+            self.note(n, "has a bit flipped in memory", what as i64, 0);
         }
     }
 

@@ -117,6 +117,15 @@ impl World {
         if self.nodes[n].is_off || self.nodes[n].process.is_some() {
             return;
         }
+        // A supervisor may restart the process, which then does not wait for space.
+        if self.nodes[n].was_full && self.chance(0.7) {
+            self.reach(Situation::RoomMade);
+            let storage = &self.nodes[n].storage;
+            if storage.make_room().is_ok() && !storage.may_retry_start() {
+                return self.within(100, 1_000, Event::Boot(n));
+            }
+        }
+        self.nodes[n].was_full = false;
         self.nodes[n].incarnation += 1;
         // The monotonic clock begins with the process.
         self.nodes[n].clock_offset_ms += 1 - self.clock(n);
@@ -159,12 +168,6 @@ impl World {
     fn start_process(&mut self, n: usize) -> Result<Box<Process>, Refusal> {
         let (disk, storage, me) = (self.nodes[n].disk.clone(), self.nodes[n].storage.clone(), n as ServerId + 1);
         let config = read_config(&self.plan, &disk, me)?;
-        if std::mem::take(&mut self.nodes[n].was_full) {
-            self.reach(Situation::RoomMade);
-            crate::disk::remove_unfinished(&disk, storage.dirs())?;
-            crate::disk::forget_superseded(&disk, storage.dirs())?;
-            storage.purge();
-        }
         storage.open(|_| Ok(()))?;
         let mut loaded = storage.load()?;
         self.finish_restore(n, loaded.recovered.snapshot.as_ref().map(|(name, _)| name.zxid));
@@ -220,6 +223,7 @@ impl World {
             is_leader: false,
             repair: None,
             has_lost_files: false,
+            has_flipped_bit: false,
             leader_read_ms: 0,
             role: self.check().new_role(),
         });

@@ -117,6 +117,8 @@ pub struct Process {
     repair: Option<scrub::Repair>,
     /// Its data directories were removed under it.
     has_lost_files: bool,
+    /// A bit has flipped in its memory, and it has not rebuilt its tree since.
+    pub has_flipped_bit: bool,
     /// While it served: when it last read from its leader, or last was the leader.
     pub leader_read_ms: i64,
     /// What the checkers remember about the current role.

@@ -271,6 +271,10 @@ impl World {
             Sending::Snapshot(mut stream) => {
                 let (mut bytes, tree) = (Vec::new(), p.shared.tree.borrow());
                 let has_more = stream.step(&*tree, 1 + self.index(12), &mut bytes);
+                if stream.failure.is_some() && !has_more {
+                    drop(tree);
+                    return self.lose_link(p, wire, Disconnect::Failed("the tree is corrupted".into()));
+                }
                 let end = (!has_more).then(|| self.check().snapshot_sent(p.n, &tree));
                 self.transmit(wire, MASTER, Message::Snapshot { bytes, end });
                 if has_more {

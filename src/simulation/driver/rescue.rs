@@ -19,7 +19,7 @@ impl World {
 
     /// The core has stopped, and the log thread has written its last records, up to `last`.
     pub(super) fn rescue(&mut self, p: &mut Process, last: Option<Zxid>) -> Result<(), Death> {
-        if p.member.is_blocked() || p.disk.is_syncing() {
+        if p.member.is_blocked() || p.disk.is_syncing() || p.has_flipped_bit {
             return Ok(());
         }
         let last = last.unwrap_or(p.disk.written);
@@ -41,16 +41,10 @@ impl World {
     fn save_from_memory(&self, p: &Process) -> Result<(), StoreError> {
         let (disk, storage) = (&self.nodes[p.n].disk, &self.nodes[p.n].storage);
         let dirs = storage.dirs();
-        let membership =
-            crate::consensus::membership::startup::STATE_FILES.map(|name| disk.content(&dirs.snapshots.join(name)));
-        let state = crate::disk::procedures::RescueState {
-            my_id: None,
-            is_partial: p.member.is_partial(),
-            member: p.member.persistent_state(),
-            membership,
-        };
+        let seen = storage.begin_watch();
         [&dirs.snapshots, &dirs.logs].into_iter().for_each(|dir| disk.erase(dir));
         dirs.open(disk, true)?;
+        let state = storage.rescue_state(&seen, p.member.persistent_state(), p.member.is_partial());
         let (_, journal) = storage.stage_rescue(&*p.tree(), &state, self.wall_clock(p.n))?;
         storage.install_rescue(&journal).map(drop)
     }

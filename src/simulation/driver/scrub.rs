@@ -44,6 +44,7 @@ impl World {
             }
             Ok(None) => self.reach(Situation::ScrubRepair),
             // The next pass tries again.
+            Err(_) if p.has_flipped_bit => {}
             Err(error) => _ = self.check().disk_error(p.n, "scrubbing", error),
         }
         self.plan_scrub(p.n);
@@ -53,9 +54,7 @@ impl World {
     fn verify_files(&mut self, p: &Process) -> Result<Findings, StoreError> {
         let storage = &self.nodes[p.n].storage;
         let mut pass = storage.begin_scrub(p.tree().last_logged())?;
-        if !self.plan.is_standalone {
-            storage.scrub_epochs(p.epoch()).iter().try_for_each(|(file, _)| storage.write_epoch(*file, p.epoch()))?;
-        }
+        storage.repair_control_files(p.member.persistent_state().map(|(_, markers)| (p.epoch(), markers)))?;
         while pass.step().is_some() {}
         Ok(pass.into_findings())
     }

@@ -3,7 +3,7 @@
 
 use super::copies::{self, Image, LiveCopy};
 use super::damage::{self, Damage};
-use super::{Action, Injector, exceed_budget, victim};
+use super::{Action, Injector, exceed_budget, operator, victim};
 use crate::consensus::zab::{ServerId, Voters};
 use crate::simulation::FaultMode;
 use crate::simulation::check::Harm;
@@ -179,6 +179,7 @@ impl Injector {
                 // Damage at the end of a log then looks like a torn write.
                 return !world.nodes[n].may_have_lost_writes;
             }
+            Accident::Wipe if !world.plan.reconfigures && world.chance(0.2) => operator::rejoin(world, n),
             Accident::Wipe => {
                 let volumes = if has_log_volume && world.chance(0.3) { copies::LOG_VOLUME } else { copies::VOLUMES };
                 copies::wipe(world, n, volumes, Fault::Wipe);

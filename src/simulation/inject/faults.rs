@@ -39,6 +39,7 @@ pub enum Kind {
     ClientsAway,
     Shutdown,
     MoveLeader,
+    MemoryFlip,
 }
 
 impl Kind {
@@ -71,6 +72,7 @@ impl Kind {
         Kind::ClientsAway,
         Kind::Shutdown,
         Kind::MoveLeader,
+        Kind::MemoryFlip,
     ];
 }
 
@@ -147,6 +149,7 @@ impl Injector {
                 let successor = world.chance(0.5).then(|| world.index(world.nodes.len()) as ServerId + 1);
                 (0..world.nodes.len()).for_each(|n| world.run_task(n, Task::MoveLeader(successor)));
             }
+            Kind::MemoryFlip => world.flip_bit(n),
             Kind::Shutdown => {
                 let task = if world.chance(0.8) { Task::Shutdown } else { Task::Abort };
                 world.run_task(n, task);

@@ -1,13 +1,18 @@
 //! The procedures of `docs/disaster-recovery.md`.
 
-use super::copies::CONFIG_VOLUME;
+use super::copies::{self, CONFIG_VOLUME};
 use crate::config::Ensemble;
 use crate::consensus::membership::startup::RESET_FILE;
-use crate::simulation::coverage::Situation;
+use crate::consensus::zab::Voters;
+use crate::disk::procedures::Storage;
+use crate::disk::{SimDisk, StoreError};
+use crate::simulation::check::Files;
+use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::driver::Death;
 use crate::simulation::ensemble::{Part, first, members};
 use crate::simulation::plan::CONFIG_FILE;
 use crate::simulation::world::World;
+use rand::seq::SliceRandom;
 use std::path::Path;
 
 /// An operator needs longer than the wall clocks of the members differ.
@@ -33,11 +38,47 @@ pub fn replace_server_list(world: &mut World) -> Ensemble {
     first(&lines)
 }
 
-/// Stops all members and runs `oxkeeper recover` on any one that can lead. Returns that member.
-pub fn choose_history(world: &mut World) -> Option<usize> {
+/// Runs a tool on stopped member `n`, and again if the power fails meanwhile.
+fn run_tool<T>(world: &mut World, n: usize, tool: fn(&Storage<SimDisk>, i64) -> Result<T, StoreError>) -> Option<T> {
+    world.repair_disk(n);
+    loop {
+        if world.chance(0.3) {
+            world.burn_fuse(n, 100);
+        }
+        let result = tool(&world.nodes[n].storage, world.wall_clock(n));
+        if !world.nodes[n].disk.is_dead() {
+            world.nodes[n].disk.burn_fuse(u64::MAX);
+            return result.map_err(|error| world.fail(n, format_args!("recover fails: {error}"))).ok();
+        }
+        world.note(n, "loses power in recover", 0, 0);
+        world.cut_power(n);
+    }
+}
+
+/// `oxkeeper recover --rejoin`.
+pub fn rejoin(world: &mut World, n: usize) {
+    world.count(Fault::Rejoin);
+    world.note(n, "is emptied to rejoin", 0, 0);
+    run_tool(world, n, Storage::rejoin);
+    world.check().replaced(n, Files::default());
+}
+
+/// Stops all members, runs `oxkeeper recover` on any one that can lead, and starts that one. If none has data, the operator
+/// begins anew.
+pub fn choose_history(world: &mut World) {
     world.reach(Situation::OperatorChose);
     stop_all(world);
     world.nodes.iter_mut().for_each(|node| node.wall_offset_ms += THINKING_MS);
-    world.check().chosen(0);
-    None
+    let list = if world.plan.reconfigures { replace_server_list(world) } else { world.history.configuration().clone() };
+    let voters = Voters::of(&list);
+    let mut candidates = Vec::from_iter(voters.ids().filter(|id| voters.weight(*id) > 0).map(|id| id as usize - 1));
+    candidates.shuffle(&mut world.random);
+    for n in candidates {
+        if let Some(last) = run_tool(world, n, Storage::choose_own_data).flatten() {
+            world.note(n, "is chosen with", last.0, 0);
+            world.check().chosen(n);
+            return world.switch_on(n);
+        }
+    }
+    (0..world.nodes.len()).for_each(|n| copies::wipe(world, n, copies::VOLUMES, Fault::Wipe));
 }

@@ -35,6 +35,7 @@ impl SimDisk {
                 Entry::File(id) => {
                     let mut inode = *image.inodes[id].clone();
                     (inode.durable, inode.is_unreadable) = (inode.content.clone(), false);
+                    inode.identity.get_or_insert(*id);
                     Entry::File(state.new_inode(inode))
                 }
             };
