@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::copy::HistoryCopy;
-use super::log_end::committed_by;
+use super::log_end::{committed_by, end_of_live_copy};
 use super::manifest::{Manifest, dirs_of};
 use super::same_history::SourceEnd;
 use super::series::Series;
@@ -283,7 +283,13 @@ pub fn discard(to: &Dirs) {
 fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<(HistoryCopy, Target), Failure> {
     let (base, seen) = match args.zxid {
         Some(zxid) => (base_for(from, zxid)?, zxid),
-        None => newest(from)?,
+        None => {
+            let (base, seen) = newest(from)?;
+            match end_of_live_copy(from, seen)? {
+                Some(end) => (base_for(from, end)?, end),
+                None => (base, seen),
+            }
+        }
     };
     let target = Target::find(args, from)?;
     let end = target.zxid.unwrap_or(base.zxid).max(base.zxid);

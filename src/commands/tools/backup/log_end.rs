@@ -56,6 +56,16 @@ pub fn end_of(dirs: &Dirs) -> Result<Option<End>, Failure> {
     }
 }
 
+/// The end of the logs, if `dirs` is a copy whose newest snapshot holds later changes, up to `seen`. An older snapshot
+/// then gives a consistent state.
+pub fn end_of_live_copy(dirs: &Dirs, seen: Zxid) -> Result<Option<Zxid>, Failure> {
+    if !Watermark::read(&RealDisk, dirs).is_copy() {
+        return Ok(None);
+    }
+    let is_fuzzy = dirs.list_snapshots(&RealDisk)?.first().is_some_and(|newest| newest.zxid < seen);
+    Ok(end_of(dirs)?.map(|end| end.zxid).filter(|end| is_fuzzy && *end < seen))
+}
+
 struct Found {
     end: Option<End>,
     /// The latest timestamp in the file.

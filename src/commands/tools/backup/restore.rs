@@ -9,7 +9,7 @@ use clap::Args;
 use super::command::{Latest, base_for, discard, is_unfinished, newest};
 use super::copy::{ExpectedSnapshots, HistoryCopy};
 use super::destination::Destination;
-use super::log_end::end_of;
+use super::log_end::{end_of, end_of_live_copy};
 use super::manifest::Manifest;
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
 use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, resolve_dirs};
@@ -199,6 +199,8 @@ fn source(args: &RestoreArgs) -> Result<Source, Failure> {
         )));
     }
     let newest = if args.zxid.is_none() && args.time.is_none() { Some(newest(&from)?) } else { None };
+    let copied_end = newest.as_ref().map(|(_, seen)| end_of_live_copy(&from, *seen)).transpose()?;
+    let target = copied_end.flatten().unwrap_or(target);
     let base = match newest {
         Some((base, seen)) if seen <= target => base,
         // A fuzzy snapshot with changes after `target` would leave transactions partly applied.

@@ -662,3 +662,22 @@ fn an_unfinished_restore_is_refused_until_it_is_repeated_or_given_up() {
         std::fs::remove_dir_all(&new).unwrap();
     }
 }
+
+#[test]
+fn a_live_copy_whose_snapshot_is_ahead_of_its_logs_ends_with_the_logs() {
+    use crate::disk::{Dirs, RealDisk, RecoverOptions, WATERMARK, recover};
+    let (original, copy) = (golden("fuzzy"), golden("fuzzy"));
+    let [from, to] = [&original, &copy].map(|root| Dirs::new(&root.path().join("data"), None));
+    let tree = crate::state::tree::Tree::new(crate::commands::tools::OWNERS, true);
+    recover(&RealDisk, &from, &RecoverOptions::default(), &mut crate::state::engine::Replay::new(tree)).unwrap();
+    std::fs::copy(from.logs.join(WATERMARK), to.logs.join(WATERMARK)).unwrap();
+    // `doctor` reports a risk in the copy too, because the fuzzy snapshot lacks the ACLs of some of its znodes.
+    for (root, dirs, codes) in [(&original, from, [2, 1, 1]), (&copy, to, [2, 0, 0])] {
+        ["log.1df5", "log.376d"].iter().for_each(|log| std::fs::remove_file(dirs.logs.join(log)).unwrap());
+        let [data, backup, restored] = ["data", "backup", "restored"].map(|dir| name(&root.path().join(dir)));
+        let runs = [&["doctor", &data][..], &["backup", &data, &backup], &["restore", &data, &restored]].map(text);
+        assert_eq!(runs.each_ref().map(|run| run.0), codes, "{runs:?}");
+        assert_eq!(runs[0].1.contains("a server refuses to start"), codes[1] > 0, "{runs:?}");
+    }
+    assert_eq!(manifest(copy.path())["zxid"], "0x1df4");
+}
