@@ -78,8 +78,9 @@ class Members(Ensemble):
 
     def expect_guard(self, id: int, reason: str) -> None:
         """The member does not serve, and its metric, /readyz and its log say why and name the override."""
-        wait_for(lambda: f'oxkeeper_guard{{reason="{reason}"}} 1' in self.page(id, "/metrics"))
-        assert "oxkeeper recover" in self.page(id, "/readyz") and "oxkeeper recover" in self.log(id), self.tail(id)
+        wait_for(lambda: f'oxkeeper_guard{{reason="{reason}"}} 1' in self.page(id, "/metrics"), pause=0.3)
+        assert "oxkeeper recover" in self.page(id, "/readyz"), self.tail(id)
+        wait_for(lambda: "oxkeeper recover" in self.log(id))
         assert not mode(self.client(id)), self.modes()
 
     def recover(self, *ids: int, flags: Sequence[str] = ()) -> None:
@@ -155,7 +156,9 @@ def damaged_follower(kinds: Kinds, count: int = len(DAMAGE)) -> str:
             damage(ensemble.files(1))
             ensemble.start(1)
             ensemble.check()
-            assert "oxkeeper_repairs_total 1" in ensemble.page(1, "/metrics"), f"{name}: {ensemble.tail(1)}"
+            # The state record has the epochs, so they need no data from the leader.
+            repairs = 0 if "Epoch" in name else 1
+            assert f"oxkeeper_repairs_total {repairs}" in ensemble.page(1, "/metrics"), f"{name}: {ensemble.tail(1)}"
         ensemble.stop(1, 3)
         ensemble.start(1)
         ensemble.check()
@@ -219,7 +222,7 @@ def create_standalone_database(ensemble: Members) -> None:
     ensemble.config(1).write_text(config)
 
 
-recreated_and_lagging = partial(loses_data_beside_a_lagging_member, lose=create_standalone_database, guard=(1, "standalone"))
+recreated_and_lagging = partial(loses_data_beside_a_lagging_member, lose=create_standalone_database, guard=(1, "damaged"))
 
 
 def found_another_ensemble(ensemble: Members, writes: int) -> list[str]:
@@ -240,11 +243,11 @@ def survivor_with_a_later_accepted_epoch(kinds: Kinds) -> str:
         (ensemble.files(1) / "acceptedEpoch").write_text("2")
         leader = ensemble.leader()
         ensemble.start(1)
-        wait_for(lambda: "a member cannot join" in ensemble.log(leader))
+        ensemble.expect_guard(1, "foreign_history")
         assert not mode(ensemble.client(1)) and mode(ensemble.client(leader)) == "leader", ensemble.modes()
         ensemble.stop(1)
         ensemble.check()
-        return "the leader keeps the survivor out"
+        return "the survivor stays out"
 
 
 def two_empty_members(kinds: Kinds, keeps_survivor: bool, writes: int = 5) -> str:
@@ -346,7 +349,8 @@ def lost_quorum(kinds: Kinds, extra: Sequence[str] = ()) -> str:
         ensemble.stop(2)
         ensemble.write(1, "missed")
         ensemble.stop(3, 1)
-        (ensemble.files(1) / "currentEpoch").write_text("x")
+        # The last record closes a session, so no write is lost.
+        flip(newest_log(ensemble.files(1)), newest_log(ensemble.files(1)).stat().st_size - 3)
         ensemble.start(1, 2)
         ensemble.expect_guard(1, "damaged")
         ensemble.stop()

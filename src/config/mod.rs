@@ -39,7 +39,6 @@ pub use jaas::LoginModule;
 pub use keys::{Applies, Bound, Entry, Family, Key, Source, Unit};
 pub use load::{More, Origin, Setting};
 pub use properties::{Properties, Property};
-pub(crate) use rules::read_my_id;
 pub use rules::scheme_of_class;
 pub use sample::sample;
 pub use servers::{ClientAddress, Ensemble, Flaw, Host, Member, MemberAddress, java_address};

@@ -478,7 +478,7 @@ fn next_file(zoo_cfg: &Path) -> Result<Option<Ensemble>, ConfigError> {
 }
 
 /// Reads the server id from the first line of myid. Returns `None` if the file does not exist.
-pub(crate) fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
+fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
     let path = data_dir.join("myid");
     if !path.is_file() {
         return Ok(None);

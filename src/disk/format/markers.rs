@@ -54,6 +54,7 @@ pub struct Record {
     pub needs_rewrite: bool,
     /// `committedZxid` is from before Apache ZooKeeper used the directory.
     has_outdated_committed: bool,
+    stored_log_dir: Option<String>,
 }
 
 impl Markers {
@@ -112,7 +113,8 @@ impl Record {
         let is_lost = found.is_none() && !damage.is_empty();
         let (state, files) = found.unwrap_or_default();
         let markers = Markers { state, committed: committed.or(spare).unwrap_or_default() };
-        Record { markers, files, damage, is_lost, needs_rewrite, has_outdated_committed: false }
+        let stored_log_dir = files.log_dir.clone();
+        Record { markers, files, damage, is_lost, needs_rewrite, has_outdated_committed: false, stored_log_dir }
     }
 
     /// Replaces both copies durably, and a damaged `committedZxid` too. The record must have been read from `dirs`.
@@ -122,23 +124,22 @@ impl Record {
         // Outdated files go first, or they would become valid again.
         if self.has_outdated_committed {
             remove_if_present(disk, dirs, COMMITTED)?;
-        } else if self.is_damaged(&path(COMMITTED)) {
+        } else if self.damage.iter().any(|damage| damage.path == path(COMMITTED)) {
             replace(disk, &path(COMMITTED), &sector)?;
         }
         let is_chosen = state.as_ref().is_some_and(|state| matches!(state.phase, Phase::Chosen { .. }));
         if !is_chosen {
             end_forced_election(disk, dirs)?;
         }
-        // A log directory that is missing, or is not the recorded one, must look the same at the next start.
-        let has_log_dir = disk.is_dir(&dirs.logs) && self.moved_log_dir(dirs).is_none();
-        let (copy_path, copy_text) = (dirs.logs.join(STATE_COPY), sector + &text);
-        let copy = disk.open_write(&copy_path).ok().filter(|_| has_log_dir && !self.is_damaged(&copy_path));
-        if has_log_dir && copy.is_none() {
-            replace(disk, &copy_path, &copy_text)?;
+        // A recorded log directory without the copy has been emptied. So the copy goes first into a new one, and last
+        // otherwise.
+        let is_new_log_dir = self.files.log_dir != self.stored_log_dir;
+        if is_new_log_dir {
+            self.write_copy(disk, dirs, &sector, &text)?;
         }
         replace(disk, &path(STATE), &text)?;
-        if let Some(copy) = copy {
-            overwrite(&copy, &copy_text).map_err(StoreError::io(&copy_path, "write the file"))?;
+        if !is_new_log_dir {
+            self.write_copy(disk, dirs, &sector, &text)?;
         }
         if is_chosen && !disk.is_file(&path(FORCE_ELECTION)) {
             replace(disk, &path(FORCE_ELECTION), "")?;
@@ -149,13 +150,24 @@ impl Record {
         }
     }
 
+    fn write_copy(&self, disk: &impl Disk, dirs: &Dirs, sector: &str, record: &str) -> Result<(), StoreError> {
+        // A log directory that is missing, or is not the recorded one, must look the same at the next start.
+        if !disk.is_dir(&dirs.logs) || self.moved_log_dir(dirs).is_some() {
+            return Ok(());
+        }
+        let (path, text) = (dirs.logs.join(STATE_COPY), [sector, record].concat());
+        match disk.open_write(&path) {
+            // A torn write must not destroy the only usable copy.
+            Ok(file) if self.damage.is_empty() => {
+                overwrite(&file, &text).map_err(StoreError::io(&path, "write the file"))
+            }
+            _ => replace(disk, &path, &text),
+        }
+    }
+
     /// The recorded log directory, if `dirs` has another one.
     pub fn moved_log_dir(&self, dirs: &Dirs) -> Option<&str> {
         self.files.log_dir.as_deref().filter(|_| self.files.log_dir != separate_log_dir(dirs))
-    }
-
-    fn is_damaged(&self, path: &Path) -> bool {
-        self.damage.iter().any(|damage| damage.path == path)
     }
 }
 

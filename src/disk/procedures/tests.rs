@@ -78,7 +78,8 @@ fn an_interrupted_snap_sync_does_not_hide_a_lost_log() {
     let Storage { disk, dirs, .. } = &storage;
     disk.remove(&dirs.log_path(Zxid::new(1, 1))).unwrap();
     disk::begin_copy(disk, dirs, Zxid::new(2, 1)).unwrap();
-    assert!(storage.load().unwrap().loss.is_some());
+    assert_eq!(storage.load().unwrap().tree.zxid(), Zxid::ZERO);
+    assert_eq!(storage.markers().state.unwrap().acknowledged, Zxid::new(1, 1).0);
 }
 
 fn stream_of(tree: &Tree) -> Vec<u8> {

@@ -3,7 +3,7 @@
 
 use super::lost_files::USE_LOST_FILE;
 use crate::config::Config;
-use crate::disk::procedures::{REBUILD_TREE, Storage};
+use crate::disk::procedures::REBUILD_TREE;
 use crate::disk::{Dirs, FolderLock, StoreError};
 use crate::os::clock::Clock;
 use crate::server::ServerError;

@@ -302,7 +302,7 @@ fn epochs_are_checked_against_the_data() {
         (Some("3"), Some("3"), Some("currentEpoch.tmp"), 2, "the accepted epoch, 3, is less than the current epoch, 4"),
         (Some("4"), Some("3"), Some("currentEpoch.tmp"), 1, "currentEpoch.tmp lets the next start continue"),
         (Some("4"), Some("5"), None, 2, "the accepted epoch, 4, is less than the current epoch, 5"),
-        (Some("x"), Some("4"), None, 2, "cannot use its data"),
+        (Some("x"), Some("4"), None, 2, "has lost its epochs"),
         (None, Some("4"), None, 1, "acceptedEpoch is missing"),
     ] {
         let root = golden("quorum-s1");

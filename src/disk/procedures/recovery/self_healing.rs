@@ -9,7 +9,7 @@ use crate::disk::format::epoch::{EPOCHS, valid_epoch};
 use crate::disk::fs::set_aside::{SUPERSEDED, set_aside};
 use crate::disk::markers::{self, Damage, MemberState, Phase, Record};
 use crate::disk::procedures::{Storage, supersede};
-use crate::disk::{self, Disk, EpochFile, Epochs, Fresh, Recovered, StoreError};
+use crate::disk::{self, Disk, EpochFile, Epochs, Fresh, Recovered, StoreError, Watermark};
 use crate::wire::proto::Zxid;
 
 /// When the files are loaded.
@@ -60,7 +60,7 @@ impl<D: Disk> Storage<D> {
                 );
                 return Err(StoreError::Folder { path: dirs.snapshots.clone(), why });
             }
-            None => match self.load_files(occasion) {
+            None => match self.accept_deleted_logs(occasion).and_then(|()| self.load_files(occasion)) {
                 Err(error) if self.heals() && error.is_damage() => error.cause(),
                 loaded => return loaded,
             },
@@ -69,6 +69,24 @@ impl<D: Disk> Storage<D> {
         tree.set_zxid(Zxid(-1));
         let (recovered, times) = (Recovered::nothing(), LoadTimes::default());
         Ok(Loaded { tree, is_partial: false, loss: Some(loss), recovered, times })
+    }
+
+    /// A member whose logs were all deleted has its snapshot as a prefix. A standalone server refuses it, because no
+    /// other server has the rest.
+    fn accept_deleted_logs(&self, occasion: Occasion) -> Result<(), StoreError> {
+        let Storage { disk, dirs, .. } = self;
+        if occasion == Occasion::Reload || !self.heals() || !dirs.list_logs(disk)?.is_empty() {
+            return Ok(());
+        }
+        let Some(last) = dirs.list_snapshots(disk)?.first().map(|newest| newest.zxid) else { return Ok(()) };
+        let Some(durable) = Watermark::read(disk, dirs).missing_after(last, i64::MIN) else { return Ok(()) };
+        tracing::warn!(%durable, "the transaction logs were deleted: starting with the snapshot of {last}");
+        self.update_record(|record| {
+            record.files.fuzzy = Some(last.0);
+            let (committed, state) = (record.markers.committed.zxid, self.member_state(record));
+            state.acknowledged = state.acknowledged.max(durable.0).max(committed);
+        })?;
+        disk::lower_watermark(disk, dirs, last).map(drop)
     }
 
     /// Only a sync with the leader can replace a damaged `membership`, and no server starts beside one.
@@ -124,6 +142,9 @@ impl<D: Disk> Storage<D> {
         tracing::warn!(%reached, "{why}: starting with the transactions up to {last}, and without any later ones{parts}");
         self.update_record(|record| {
             record.files.fuzzy = base.filter(|_| is_fuzzy).map(|base| base.0);
+            if record.files.log_dir.is_some() {
+                record.files.log_dir = markers::separate_log_dir(&self.dirs);
+            }
             let has_joined = record.markers.state.is_some() || self.valid_epoch(EpochFile::Current) > Some(0);
             if self.config.self_healing_enabled() && (has_joined || self.config.is_quorum()) {
                 let state = self.member_state(record);

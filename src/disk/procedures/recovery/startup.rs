@@ -66,14 +66,16 @@ impl<D: Disk> Storage<D> {
             if !config.is_quorum() || is_guarded && !self.heals() {
                 return Err(lost);
             }
-            tracing::error!("{lost}");
             dirs.check(disk, config.datadir_autocreate)?;
             let lock = lock(&Dirs::new(&config.data_dir, None))?;
             match is_guarded {
                 // Once the log directory exists, no later start could notice the mistake.
                 true if !is_rescued => return Ok(lock),
                 true => {}
-                false => disk::forget_logs(disk, dirs)?,
+                false => {
+                    tracing::error!("{lost}");
+                    disk::forget_logs(disk, dirs)?;
+                }
             }
         }
         dirs.open(disk, config.datadir_autocreate)?;

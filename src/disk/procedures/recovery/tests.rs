@@ -237,12 +237,18 @@ fn damage_changes_no_file_and_is_not_excused_by_a_move() {
 }
 
 #[test]
-fn a_lost_log_is_damage_until_the_operator_deletes_the_watermark() {
-    for server in [stopped(0, false), stopped(0, true)] {
-        delete(&server, &["/log.", "Epoch"]);
+fn a_lost_newest_log_is_damage_until_the_operator_deletes_the_watermark() {
+    for (server, mut log) in [running(0, false), running(0, true)] {
+        log.flush(&[], |_| {}).unwrap();
+        write(&server, &mut log, 4..=6);
+        log.flush(&[], |_| {}).unwrap();
+        let without_logs = Storage::new(server.disk.fork(), &server.config, || 0);
+        delete(&without_logs, &["/log."]);
+        assert_starts(&without_logs, &if server.heals() { Start::Incomplete(0) } else { Start::Refused });
+        delete(&server, &["/log.200000004", "Epoch"]);
         assert_starts(&server, &unusable(&server));
         delete(&server, &[WATERMARK]);
-        assert_starts(&server, &prefix(&server, 0));
+        assert_starts(&server, &prefix(&server, 3));
     }
 }
 
@@ -438,13 +444,13 @@ fn the_markers_of_version_1_are_imported() {
         assert_starts(&server, &expected);
         (server.markers().state.unwrap(), server.markers().committed.zxid)
     };
-    let (state, committed) = imported("member", Start::Whole(6));
-    assert_eq!((state.never_seen, state.server_lists.len(), committed), (vec![3], 1, Zxid::new(1, 6).0));
-    assert_eq!(imported("live-copy", Start::Incomplete(3)).0.acknowledged, committed);
+    let (state, committed) = imported("member", Start::Whole(4));
+    assert_eq!((state.never_seen, state.server_lists.len(), committed), (vec![3], 1, Zxid::new(1, 4).0));
+    assert_eq!(imported("live-copy", Start::Incomplete(2)).0.acknowledged, committed);
     assert!(matches!(imported("data-lost", Start::Damaged).0.phase, Phase::Replacing(_)));
-    assert_eq!(imported("recovered", Start::Whole(6)).0.phase, Phase::Chosen { rolls_back: false });
+    assert_eq!(imported("recovered", Start::Whole(4)).0.phase, Phase::Chosen { rolls_back: false });
     assert_eq!(imported("rejoining", Start::Incomplete(0)).0.phase, Phase::Rejoining);
-    assert_eq!(imported("standalone-run", Start::Whole(9)).0.standalone_after, Some(committed));
+    assert_eq!(imported("standalone-run", Start::Whole(6)).0.standalone_after, Some(committed));
 }
 
 #[test]
@@ -452,12 +458,12 @@ fn an_earlier_release_may_run_in_between_or_leave_a_damaged_record() {
     let server = released("member");
     start(&server);
     put(&server, &files(&released("standalone-run"), ALL));
-    assert_starts(&server, &Start::Whole(9));
+    assert_starts(&server, &Start::Whole(6));
     server.disk.remove(&server.dirs.snapshots.join(STATE)).unwrap();
     assert!(server.markers().state.unwrap().standalone_after.is_some(), "the second copy has caught up");
 
     let server = released("member");
     edit(&server, STATE, |bytes| bytes[9] ^= 1);
-    assert_starts(&server, &Start::Incomplete(6));
-    assert_eq!(server.markers().committed.zxid, Zxid::new(1, 6).0);
+    assert_starts(&server, &Start::Incomplete(4));
+    assert_eq!(server.markers().committed.zxid, Zxid::new(1, 4).0);
 }

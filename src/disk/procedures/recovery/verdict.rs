@@ -100,6 +100,7 @@ impl Shortfall {
         let current = valid_epoch(disk, dirs, EpochFile::Current).max(state.and_then(|state| state.current));
         let has_lost_files = match is_empty {
             true => current > Some(0),
+            false if is_moved => lacks_logs && has_watermark,
             false => lacks_logs && record.files.log_dir.is_some() && !disk.is_file(&dirs.logs.join(STATE_COPY)),
         };
         let drops_records = watermark.is_copy() && recovered.ends.iter().any(|end| end.records_behind > 0);
