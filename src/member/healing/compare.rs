@@ -29,6 +29,14 @@ pub(super) struct Peers {
     outdated_choice_ms: i64,
 }
 
+/// What a member does about an operator's choice of another member's data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Response {
+    Yield,
+    /// It continues that data and will win the election, so the members that yield must accept it as their leader.
+    Inherit,
+}
+
 impl Peers {
     pub fn lasting_conflict(&self, now_ms: i64) -> Option<Guard> {
         let oldest = self.refused.values().min_by_key(|(_, due_ms)| *due_ms);
@@ -146,7 +154,15 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Takes in what a peer knows about this member. Returns whether the standing or the vote may have changed.
     pub(super) fn learn_from(&mut self, from: ServerId, peer: &Summary) -> bool {
-        if self.must_yield_to(peer) {
+        let response = self.respond_to_choice(from, peer);
+        if response == Some(Response::Inherit) {
+            tracing::warn!(from, "the operator has chosen another member's data; this member has all of it and more");
+            let state = &mut self.healing().state;
+            state.lineage = std::mem::take(&mut state.lineage).chosen_at(peer.lineage.chosen_ms());
+            (state.phase, state.server_lists) = (Phase::Chosen { rolls_back: false }, Vec::new());
+            self.save_member_state();
+            return true;
+        } else if response == Some(Response::Yield) {
             tracing::warn!(from, "the operator has chosen another member's data; this member will set its own aside");
             let healing = self.healing();
             (healing.yields_to_ms, healing.guard) = (Some(peer.lineage.chosen_ms()), None);
@@ -183,23 +199,29 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// A choice replaces only data that the operator could see: all members were stopped, and this one has taken no
     /// write since. So a forgotten or misplaced directory cannot roll an ensemble back.
-    fn must_yield_to(&mut self, peer: &Summary) -> bool {
-        let (chosen_ms, healing) = (peer.lineage.chosen_ms(), self.healing());
+    fn respond_to_choice(&mut self, from: ServerId, peer: &Summary) -> Option<Response> {
+        let (chosen_ms, rank, quorum) = (peer.lineage.chosen_ms(), self.own_rank(), self.member.quorum());
+        let (me, healing) = (quorum.me, &quorum.healing);
+        let may_lead = quorum.election.membership().may_lead(me) && healing.standing() == Standing::Intact;
         let known = [healing.state.lineage.chosen_ms(), healing.peers.outdated_choice_ms];
         if known.into_iter().chain(healing.yields_to_ms).any(|known_ms| chosen_ms <= known_ms) {
-            return false;
+            // Two members may have continued the chosen data in different ways.
+            let shares_choice = healing.state.phase == Phase::Chosen { rolls_back: false } && chosen_ms == known[0];
+            let loses =
+                shares_choice && healing.yields_to_ms.is_none() && (peer.serves || (peer.rank, from) > (rank, me));
+            return (loses && self.conflict_with(from, peer, true).is_some()).then_some(Response::Yield);
         }
-        let applies = match peer.choice {
-            None => peer.serves && self.relation_of(peer) != Relation::Contains,
-            Some(_) if self.member.status.last_epoch_start != Zxid::ZERO => false,
-            Some(rolls_back) => {
-                let is_ahead = self.healing().standing() == Standing::Intact && self.own_rank() > peer.rank;
+        let response = match peer.choice {
+            None if peer.serves && self.relation_of(peer) != Relation::Contains => Response::Yield,
+            Some(rolls_back) if self.member.status.last_epoch_start == Zxid::ZERO => {
                 let lineage = self.own_lineage();
                 let continues = matches!(lineage.relation_to(&peer.lineage), Relation::Contains | Relation::Unknown);
-                rolls_back || !(is_ahead && continues && lineage.end() > peer.lineage.end())
+                let is_ahead = may_lead && rank > peer.rank && continues && lineage.end() > peer.lineage.end();
+                if is_ahead && !rolls_back { Response::Inherit } else { Response::Yield }
             }
+            _ => return None,
         };
-        let is_outdated = applies && self.shared.read(Tree::last_write_ms) >= chosen_ms;
+        let is_outdated = self.shared.read(Tree::last_write_ms) >= chosen_ms;
         if is_outdated {
             tracing::error!(
                 chosen_ms,
@@ -208,7 +230,7 @@ impl<S: SharedTree> Step<'_, S> {
             );
             self.healing().peers.outdated_choice_ms = chosen_ms;
         }
-        applies && !is_outdated
+        (!is_outdated).then_some(response)
     }
 
     /// Returns the notification as the election may see it. A vote for a refused candidate becomes the worst possible
