@@ -101,8 +101,10 @@ impl<S: SharedTree> Step<'_, S> {
         let (own, is_partial) = (self.own_lineage(), self.member.is_partial);
         let relation = leader.map_or(Relation::Unknown, |leader| leader.lineage.relation_to(&own));
         let is_prefix = relation == Relation::Contains || own.end() == Zxid::ZERO;
-        let clashes =
-            |leader: &Summary| matches!(own.relation_to(&leader.lineage.up_to(own.end())), Relation::Forked(_));
+        let clashes = |leader: &Summary| {
+            !is_prefix && leader.lineage.may_have_reused(own.end())
+                || matches!(own.relation_to(&leader.lineage.up_to(own.end())), Relation::Forked(_))
+        };
         let healing = self.healing();
         Some(match (&healing.finding, healing.standalone) {
             _ if healing.yields_to_ms.is_some() => {
