@@ -132,6 +132,16 @@ impl<S: SharedTree> Step<'_, S> {
         self.emit(Output::SaveCommitted(known));
     }
 
+    /// The record of a standalone run is about to end, but the epoch that takes over its writes may never get a quorum.
+    pub(super) fn protect_standalone_writes(&mut self) {
+        if self.healing().standalone.is_some_and(|run| run.has_writes) {
+            self.record_tree_as_committed();
+            // That job is durable before the next one begins.
+            self.healing().commitment.is_file_ahead = true;
+            self.lower_committed_if_due();
+        }
+    }
+
     /// The file must not name a transaction of a history that this member leaves.
     pub(super) fn lower_committed_if_due(&mut self) {
         let commitment = &mut self.healing().commitment;

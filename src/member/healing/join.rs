@@ -42,6 +42,7 @@ impl<S: SharedTree> Step<'_, S> {
                 std::mem::take(&mut healing.offer.lists).iter().for_each(|list| healing.add_list(list));
                 healing.state.lineage = lineage;
                 if packet.kind == kind::DIFF {
+                    self.protect_standalone_writes();
                     self.adopt_history();
                 }
                 self.save_member_state();

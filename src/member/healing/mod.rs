@@ -235,6 +235,7 @@ impl<S: SharedTree> Step<'_, S> {
         let (lineage, me) = (self.own_lineage(), self.member.quorum().me);
         let state = &mut self.healing().state;
         if file == EpochFile::Current {
+            self.protect_standalone_writes();
             self.lower_committed_if_due();
         } else if epoch != *state.accepted.end() {
             (state.accepted, state.lineage) = (*state.accepted.end()..=epoch, lineage);
