@@ -93,6 +93,11 @@ impl Check<'_> {
         *files = Files { is_harmed: true, lacks_data, acknowledged, version, is_disguised, ..other };
     }
 
+    /// Member `n` has its own directories again, after it had none or a wrong one.
+    pub fn returned(&mut self, n: usize, own: Files) {
+        self.state.files[n] = Files { is_harmed: true, version: self.state.files[n].version, ..own };
+    }
+
     /// The last accident of member `n` may have left no evidence.
     pub fn disguised(&mut self, n: usize) {
         self.state.files[n].is_disguised = true;

@@ -45,17 +45,22 @@ impl Image {
         Image { disk: world.nodes[n].disk.fork(), files: world.checker.files(n).clone() }
     }
 
-    /// Gives stopped member `n` these volumes of the image.
+    /// Stopped member `n` gets back these volumes of its own.
     pub fn remount(&self, world: &mut World, n: usize, volumes: &[&str]) {
+        self.attach(world, n, volumes);
+        world.check().returned(n, self.files.clone());
+    }
+
+    fn attach(&self, world: &mut World, n: usize, volumes: &[&str]) {
         volumes.iter().for_each(|volume| world.nodes[n].disk.mount(Path::new(volume), &self.disk));
         world.note(n, "gets the files of", self.files.rank().1.0, self.files.rank().0);
-        world.check().replaced(n, self.files.clone());
     }
 
     /// Gives it all volumes, on which the files keep their identities.
     pub fn mount(&self, world: &mut World, n: usize, fault: Fault) {
         world.count(fault);
-        self.remount(world, n, VOLUMES);
+        self.attach(world, n, VOLUMES);
+        world.check().replaced(n, self.files.clone());
     }
 
     /// Gives it new files with the same contents.
