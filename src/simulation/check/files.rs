@@ -69,7 +69,7 @@ pub struct Files {
     pub(super) is_lost: bool,
     /// Its tree was corrupted since the last SNAP sync.
     pub(super) is_diverged: bool,
-    /// Since then, it has logged the digest of a leader's corrupted tree.
+    /// Since then, it has received digests that cannot agree with its tree, through no fault of its own.
     pub(super) has_wrong_digests: bool,
     /// The last transaction that it must not discard.
     pub(super) kept: Option<Transaction>,
@@ -257,6 +257,10 @@ impl Check<'_> {
         }
         files.adopt_snapshot(base);
         files.transactions.append(&mut replayed.0);
+        if files.has_leftovers && !files.is_whole_at(last) {
+            // A Java server leaves no marker of an incomplete SNAP sync.
+            (files.has_wrong_digests, self.state.has_dispute) = (true, true);
+        }
         if self.plan.is_standalone {
             self.history.forget_proposals_after(last);
         }

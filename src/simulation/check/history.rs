@@ -38,8 +38,6 @@ pub struct Committed {
     digest: u64,
     /// The frame that its client must receive.
     pub(super) reply: Vec<u8>,
-    /// A leader with a corrupted tree has proposed it with another digest.
-    pub(super) has_wrong_digest: bool,
 }
 
 /// A change as a watch reports it.
@@ -311,7 +309,7 @@ impl History {
         if has_wrong_digest && !self.has_wrong_digests {
             self.fail(format!("D11: after {zxid} the digest differs from the leader's"));
         }
-        self.committed.push(Committed { zxid, record: record.clone(), digest, reply, has_wrong_digest });
+        self.committed.push(Committed { zxid, record: record.clone(), digest, reply });
     }
 
     fn record_value(&mut self, path: &str, zxid: Zxid) {
@@ -363,13 +361,7 @@ impl History {
         self.tree = tree;
         let paths: Vec<String> = self.values.keys().cloned().collect();
         paths.iter().for_each(|path| self.record_value(path, zxid));
-        self.committed.push(Committed {
-            zxid,
-            record: Bytes::new(),
-            digest: self.tree.digest(),
-            reply: Vec::new(),
-            has_wrong_digest: false,
-        });
+        self.committed.push(Committed { zxid, record: Bytes::new(), digest: self.tree.digest(), reply: Vec::new() });
     }
 
     /// A client receives the reply to a write that it sent when `before` had been acknowledged (D1, D14).

@@ -2,10 +2,10 @@
 //! each other as Zab says. The driver calls these functions as things happen.
 
 use super::Check;
-use super::Step;
 use super::forks::Ripening;
 use super::healing::Servers;
 use super::sessions::LastReads;
+use super::{Files, Step};
 use crate::config::Ensemble;
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, Voters, kind};
@@ -132,8 +132,6 @@ impl Check<'_> {
             self.say(n, format_args!("applies {zxid}"));
             self.model(|_| Step::Deliver { node: n, zxid });
             self.history.commit(at, zxid, &record, n, Some(p.epoch()));
-            self.state.files[n].has_wrong_digests |=
-                self.history.committed.get(at).is_some_and(|it| it.has_wrong_digest);
             let durable = self.state.files[n].durable;
             if zxid > durable {
                 self.reach(Situation::AppliedAhead);
@@ -374,6 +372,9 @@ impl Check<'_> {
         self.say(p.n, format_args!("receives on {id:x}: type {} {}", packet.kind, packet.zxid));
         let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p).collect() } else { Vec::new() };
         let Some(link) = p.links.get_mut(&id) else { return };
+        let sender = self.wires[&link.wire].ends[1 - link.side].node;
+        let Files { is_diverged, has_wrong_digests, .. } = self.state.files[sender];
+        self.state.files[p.n].has_wrong_digests |= link.side == LEARNER && (is_diverged || has_wrong_digests);
         let view = &mut link.view;
         view.has_ignored_snap |= packet.kind == kind::SNAP && p.role.has_stopped;
         match packet.kind {
