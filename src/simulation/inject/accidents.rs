@@ -212,7 +212,10 @@ impl Injector {
             }
             Accident::RemovedWhileRunning => unreachable!("the member is not stopped for it"),
         }
-        !matches!(accident, Accident::Rollback | Accident::StandaloneRun)
+        !matches!(
+            accident,
+            Accident::Rollback | Accident::Restore | Accident::RestoreLiveCopy | Accident::StandaloneRun
+        )
     }
 
     fn begin_mistake(&mut self, world: &mut World, n: usize, volumes: Option<&'static [&'static str]>) {
