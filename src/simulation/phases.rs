@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 /// How long an ensemble may take to serve again after the last fault.
 pub const RECOVERY_MS: i64 = 30_000;
 /// How long an operator waits for that after a disaster.
-const OPERATOR_MS: i64 = 4_000;
+const OPERATOR_MS: i64 = 3_000;
 /// How long each of the later phases may take.
 const PHASE_MS: i64 = 10_000;
 

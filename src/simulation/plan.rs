@@ -189,7 +189,7 @@ impl Plan {
         let faults_until = random.random_range(match (is_strict, has_drill) {
             (true, false) => 6_000..14_000,
             (false, true) => 1_000..2_000,
-            _ => 3_000..8_000,
+            _ => 2_500..6_500,
         });
         // Only a Java server leaves such a first snapshot, and a DIFF sync from zxid 0 would not bring it to a wiped member.
         let has_orphan = accidents.is_empty() && drill.is_none() && random.random_bool(0.25);
