@@ -45,10 +45,13 @@ class Deployment(Members):
             raise Skip("no Java server")
         self.kinds.update(dict.fromkeys(ids, kind))
 
+    def server_lines(self, voters: Sequence[int], observers: Sequence[int] = ()) -> list[str]:
+        roles = dict.fromkeys(voters, "participant") | dict.fromkeys(observers, "observer")
+        return [f"server.{n}=127.0.0.1:{self.ports[n][1]}:{self.ports[n][2]}:{role}" for n, role in roles.items()]
+
     def configure(self, ids: Sequence[int], *extra: str, voters: Sequence[int] | None = None, observers: Sequence[int] = ()) -> None:
         """By default the servers list each other, so a single one is standalone. `{home}` is a server's directory."""
-        roles = dict.fromkeys(ids if voters is None else voters, "participant") | dict.fromkeys(observers, "observer")
-        lines = [f"server.{n}=127.0.0.1:{self.ports[n][1]}:{self.ports[n][2]}:{role}" for n, role in roles.items()]
+        lines = self.server_lines(ids if voters is None else voters, observers)
         for id in ids:
             self.config(id).write_text(self.settings[id] + "\n".join([*lines, *extra, ""]).format(home=self.config(id).parent))
 
@@ -72,9 +75,17 @@ class Deployment(Members):
         wait_for(is_settled, patience, pause=0.2)
         return found[0]
 
+    def tree(self, id: int) -> str:
+        client = Client(self.client(id), wait=20)
+        client.sync()
+        paths = [f"/app/{name}" for name in client.children("/app")] if client.exists("/app") else []
+        lines = [f"{path} {node}" for path, node in zip(paths, client.describe(paths), strict=True)]
+        client.end()
+        return "\n".join(lines)
+
     def check(self) -> None:
         self.leader()
-        found = {line.split()[0] for line in self.trees().splitlines()} - {"/app"}
+        found = {line.split()[0] for line in self.trees().splitlines()}
         expected = set(self.acknowledged)
         assert found == expected, f"lost {sorted(expected - found)[:5]}, unexpected {sorted(found - expected)[:5]}"
 

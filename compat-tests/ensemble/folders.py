@@ -145,7 +145,7 @@ def strange_folder(kinds, epoch):
         told = False
         for id in kinds:
             with open(f"{ensemble.folder}/{id}/log", errors="replace") as file:
-                told |= bool(re.search("data of a later epoch|digest mismatch: after|is another ensemble's|differs from the leader", file.read()))
+                told |= bool(re.search("data of a later epoch|digest mismatch: after|another ensemble's|differs from the leader", file.read()))
         # In the same epoch only member 1 can know, by its digests.
         assert later.get(1) == (count, 0) or told or epoch == 5 and kinds[1] != "ox", f"{story}, and nobody is told\n{ensemble.tail(1)}"
         return story

@@ -21,10 +21,19 @@ from functools import partial
 from pathlib import Path
 
 import scenario
-from deployment import DATA, FIVE, OTHERS, THREE, Deployment, Procedure, scenarios, transfer
+from deployment import (
+    DATA,
+    FIVE,
+    OTHERS,
+    THREE,
+    Deployment,
+    Procedure,
+    scenarios,
+    transfer,
+)
 from healing import flip_snapshots, newest_log
 from scenario import Load, check_everything, free_ports, wait_for
-from zk import Client, mode, text
+from zk import Client, mode, text, word
 
 LOG_DIR = "dataLogDir={home}/logs"
 RECONFIG = ("reconfigEnabled=true", "skipACL=yes")
@@ -40,7 +49,7 @@ def zxid_of(file: Path) -> int:
 def accept_tree(servers: Deployment) -> None:
     """For procedures that lose or add an unknown number of writes. All servers must still agree."""
     servers.leader()
-    servers.acknowledged = [path for line in servers.trees().splitlines() if (path := line.split()[0]) != "/app"]
+    servers.acknowledged = [line.split()[0] for line in servers.trees().splitlines()]
 
 
 def remove_by_reconfig(servers: Deployment, id: int) -> None:
@@ -93,19 +102,19 @@ def restore_on_one(servers: Deployment) -> None:
 def restore_fuzzy_snapshot(servers: Deployment, ids: Sequence[int]) -> None:
     """The snapshot was written under load, and the logs that complete it are left out."""
     with tarfile.open(FUZZY) as archive:
-        name = sorted((Path(name) for name in archive.getnames() if "/snapshot." in name), key=zxid_of)[1]
-        content = archive.extractfile(next(one for one in archive if Path(one.name) == name))
+        content = archive.extractfile("data/version-2/snapshot.1d99.gz")
         assert content
         servers.backup.mkdir()
-        (servers.backup / name.name).write_bytes(content.read())
+        (servers.backup / "snapshot.1d99.gz").write_bytes(content.read())
     servers.configure(ids)
     servers.put_back(ids)
     servers.start_in_order(*ids)
     if not servers.is_java:
         wait_for(lambda: servers.has_guard(1, "damaged" if len(ids) > 1 else "exit"))
         servers.follow_manual("Restore a snapshot", 1)
-    accept_tree(servers)
-    assert servers.acknowledged
+    servers.leader()
+    [count] = {word(servers.client(id), "srvr").split("Node count: ")[1].split()[0] for id in ids}
+    assert int(count) > 1000, count
 
 
 def restore_under_a_running_server(servers: Deployment) -> None:
@@ -171,7 +180,8 @@ def delete_newest_log(servers: Deployment) -> None:
     for id in THREE:
         newest_log(servers.files(id)).unlink()
     servers.acknowledged = kept
-    servers.serve(*THREE)
+    servers.start(*THREE)
+    servers.end_stop("Delete the newest", "damaged", 1)
 
 
 def delete_on_one(servers: Deployment) -> None:
@@ -402,7 +412,8 @@ def roll(servers: Deployment, before: Sequence[int], after: Sequence[int], is_de
         if wipes:
             servers.wipe(id)
         servers.start_in_order(id)
-        if is_dead or not leaving:
+        # With a dead member, the earlier list has no majority until both others have restarted.
+        if not leaving or (is_dead and servers.is_java):
             servers.check()
     for id in leaving * (not is_dead):
         servers.stop(id)
@@ -494,6 +505,27 @@ def damaged_snapshots(servers: Deployment) -> None:
     servers.serve(*(id for id in THREE if id != leader or not servers.is_java))
 
 
+def pending_reconfig(servers: Deployment, observers: Sequence[int], voters_after: Sequence[int], observers_after: Sequence[int]) -> None:
+    """ReconfigRecoveryTest: the voters 1 and 2 restart with a proposed membership in which neither has a vote."""
+    old = [1, 2, *observers]
+    servers.configure(old, *RECONFIG, "dynamicConfigFile={home}/zoo.cfg.dynamic.100000000", voters=[])
+    for id in old:
+        servers.config(id).with_name("zoo.cfg.dynamic.100000000").write_text("\n".join(servers.server_lines([1, 2], observers)))
+    servers.serve(*old)
+    servers.add()
+    servers.stop()
+    proposed = [*servers.server_lines(voters_after, observers_after), "version=200000000"]
+    for id in old:
+        servers.config(id).with_name("zoo.cfg.dynamic.next").write_text("\n".join(proposed))
+    servers.start_in_order(*old)
+    for id in (id for id in voters_after if id not in old):
+        servers.configure([id], *RECONFIG, voters=[1, 2, id], observers=observers)
+        servers.start_in_order(id)
+    wait_for(lambda: servers.leader() in voters_after)
+    for id in {1, 2} - set(observers_after):
+        servers.stop(id)
+
+
 PROCEDURES: dict[str, Procedure] = {
     "restore-in-place": partial(restore_files, ids=THREE, removed=DATA, restored=DATA),
     "restore-in-place-standalone": partial(restore_files, ids=[1], removed=DATA, restored=DATA),
@@ -545,6 +577,8 @@ PROCEDURES: dict[str, Procedure] = {
     "trusted-empty-snapshots": trusted_empty_snapshots,
     "unfinished-epoch-update": unfinished_epoch_update,
     "damaged-snapshots": damaged_snapshots,
+    "voters-observe-next": partial(pending_reconfig, observers=[], voters_after=[3, 4, 5], observers_after=[1, 2]),
+    "observer-votes-next": partial(pending_reconfig, observers=[3], voters_after=[3, 4], observers_after=[]),
     # ReconfigRollingRestartCompatibilityTest restarts each member with a new directory.
     "grow-with-empty-directories": partial(roll, before=THREE, after=[*THREE, 4], wipes=True),
     "replace-with-empty-directories": partial(roll, before=THREE, after=[1, 2, 4], is_dead=True, wipes=True),
