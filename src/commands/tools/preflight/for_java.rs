@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::super::log_check::{Finding, Level};
 use crate::config::{Config, Properties, text};
-use crate::disk::{Dirs, EpochFile, HeaderFound, LogScan, RealDisk, read_epoch};
+use crate::disk::{Dirs, EpochFile, HeaderFound, LogScan, RealDisk, examine_epochs, read_epoch};
 use crate::security::jaas;
 use crate::server::DataSummary;
 use crate::wire::proto::Zxid;
@@ -159,6 +159,8 @@ impl Release {
         let epoch = read_epoch(&RealDisk, &dirs, EpochFile::Current).ok().flatten();
         if config.is_quorum() && zxid.0 > 0 && epoch.is_some_and(|epoch| epoch < i64::from(zxid.epoch())) {
             findings.push(self.error("refuses a currentEpoch that is older than the last zxid", REPAIR));
+        } else if config.is_quorum() && examine_epochs(&RealDisk, &dirs, zxid).is_err() {
+            findings.push(self.error("refuses epoch files that are invalid or contradict each other", REPAIR));
         }
         let logs = dirs.list_log_files(&RealDisk).unwrap_or_default();
         // The log in which the snapshot's zxid lies is read from its beginning.
