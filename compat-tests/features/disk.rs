@@ -168,7 +168,7 @@ fn a_member_that_saves_its_state_still_distrusts_the_writes_of_a_standalone_serv
     fs::write(home.path().join("log"), "").unwrap();
     member.restart();
     member.wait_for_log("not serving");
-    assert!(member.log().contains("standalone server"), "{}", member.log());
+    assert!(member.log().contains("its snapshots and logs were replaced"), "{}", member.log());
 }
 
 /// Starts a server whose `home/data` is a tmpfs of 12 MB, less than a start usually waits for.
