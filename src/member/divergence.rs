@@ -43,6 +43,8 @@ struct Dispute {
     mismatch: Mismatch,
     leader: ServerId,
     verdict: Verdict,
+    /// This member has left a sync to ask for a snapshot.
+    has_yielded: bool,
     /// Since when this member has been voting in vain.
     looking_since_ms: Option<i64>,
     shuns_until_ms: i64,
@@ -85,6 +87,11 @@ impl Divergence {
             tracing::error!("the data in memory differed from the files; check this machine's memory");
             self.dispute = None;
         }
+    }
+
+    /// The followers of a leader that still `lacks_quorum` may not have compared their trees with it yet.
+    pub fn wants_snapshot(&self, lacks_quorum: bool) -> bool {
+        self.dispute.as_ref().is_some_and(|dispute| dispute.has_yielded || !lacks_quorum)
     }
 
     pub fn may_lead(&self) -> bool {
@@ -185,8 +192,9 @@ impl<S: SharedTree> Step<'_, S> {
         let (leader, has_extension, times) = (learning.dial.leader, learning.has_extension, member.settings.times);
         let (mismatch, divergence) = (member.digests.mismatch(learning.learner.epoch()), &mut quorum.divergence);
         let is_unconfirmed = mismatch.is_some() || !member.digests.has_compared() && member.settings.has_extension;
-        let yields = |dispute: &Dispute| is_unconfirmed && dispute.yields_to(leader, has_extension, mismatch);
-        if divergence.dispute.as_ref().is_some_and(yields) {
+        let yields = |dispute: &&mut Dispute| is_unconfirmed && dispute.yields_to(leader, has_extension, mismatch);
+        if let Some(dispute) = divergence.dispute.as_mut().filter(yields) {
+            dispute.has_yielded = true;
             (quorum.successor, member.digests.is_leaving) = (Some(leader), true);
             self.end_role("this server's data is in doubt; requesting a SNAP sync");
             return true;
@@ -199,9 +207,16 @@ impl<S: SharedTree> Step<'_, S> {
             (true, None) => now_ms,
         };
         let stance = Stance { is_candidate: false, shuns_leader: now_ms < shuns_until_ms };
-        let (verdict, looking_since_ms, supporters) = (Verdict::Open, None, BTreeMap::new());
-        divergence.dispute =
-            Some(Dispute { mismatch, leader, verdict, looking_since_ms, shuns_until_ms, stance, supporters });
+        divergence.dispute = Some(Dispute {
+            mismatch,
+            leader,
+            verdict: Verdict::Open,
+            has_yielded: false,
+            looking_since_ms: None,
+            shuns_until_ms,
+            stance,
+            supporters: BTreeMap::new(),
+        });
         if !divergence.is_rebuilt && !mutant::is(Mutant::DisputedTreeLeads) {
             tree.set_fault(format!("it differs from the leader's after {}", mismatch.zxid));
         }

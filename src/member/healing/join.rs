@@ -125,8 +125,9 @@ impl<S: SharedTree> Step<'_, S> {
     fn prepare_ack_epoch(&mut self) {
         let observes = self.member.role.as_learner().learner.observes();
         let (last, quorum) = (self.member.role.history().last(), self.member.quorum());
-        let (healing, vote, is_diverged) =
-            (&quorum.healing, quorum.election.vote(), quorum.divergence.guard().is_some());
+        let (healing, vote) = (&quorum.healing, quorum.election.vote());
+        let lacks_quorum = healing.offer.lineage.is_some() && !healing.offer.is_established;
+        let is_diverged = quorum.divergence.wants_snapshot(lacks_quorum);
         let (standing, epoch) = (healing.standing(), healing.yields_to_ms.map_or(healing.claimable_epoch(last), |_| 0));
         let may_count = standing == Standing::Intact
             || standing == Standing::New && vote.epoch <= 0
