@@ -176,7 +176,7 @@ impl Digests {
 
 impl<S: SharedTree> Step<'_, S> {
     /// Runs after each transaction, under the write lock.
-    pub(super) fn check_digest(&mut self, tree: &Tree, record: &TxnRecord<'_>) {
+    pub(super) fn check_digest(&mut self, tree: &mut Tree, record: &TxnRecord<'_>) {
         let (zxid, has_digest) = (record.header.zxid(), tree.digest_enabled() && !self.member.is_partial);
         let (digests, readings) = (&mut self.member.digests, &mut self.member.metrics.readings);
         if has_digest {
@@ -193,7 +193,12 @@ impl<S: SharedTree> Step<'_, S> {
                 }
             }
             Role::Learning(it) if !it.has_extension && has_digest => digests.compare(record, tree, readings),
+            // The next leader's DIFF continues these transactions.
+            Role::Flushing(_) if digests.has_compared() => digests.compare(record, tree, readings),
             _ => {}
+        }
+        if digests.compared == Some(zxid) {
+            tree.mispredicted = digests.tolerant.mispredicted();
         }
         // During a sync, a mismatch is acted on at NEWLEADER and at UPTODATE.
         if !self.member.digests.agree() && self.member.mode().forwards() {

@@ -4,6 +4,7 @@ use super::healing::{guard, own_vote};
 use super::*;
 use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::extension::{self, Extension, Field};
+use crate::consensus::summary::Summary;
 use crate::mutant::{self, Mutant};
 use crate::state::tree::Flip;
 use crate::wire::proto::acl::Acl;
@@ -65,9 +66,13 @@ fn disputes_too(world: &mut World, from: ServerId, path: &str) {
 
 /// Server 2 offers `epoch` on the last connection. Returns whether the member asks for a snapshot.
 fn offer(world: &mut World, epoch: u32, has_extension: bool) -> bool {
+    let info = Packet::bare(kind::LEADERINFO, Zxid::new(epoch, 0)).encode();
+    asks_for_snapshot(world, extension::announce(info, || has_extension))
+}
+
+fn asks_for_snapshot(world: &mut World, info: bytes::Bytes) -> bool {
     let link = world.last_dial().0;
     world.input(Input::PeerOpened(link));
-    let info = extension::announce(Packet::bare(kind::LEADERINFO, Zxid::new(epoch, 0)).encode(), || has_extension);
     world.input(Input::Packets { link, packets: Vec::from_iter(Packet::decode(&mut info.into(), 0).unwrap()) });
     world.peer_reads(link, kind::ACKEPOCH).expect("no ACKEPOCH").zxid == Zxid(-1)
 }
@@ -178,6 +183,21 @@ fn the_fingerprint_decides_a_sync_whatever_the_digests_of_earlier_epochs_say() {
 }
 
 #[test]
+fn a_wrong_prediction_of_a_java_leader_still_excuses_the_diff_of_the_next_one() {
+    let (mut world, mut predicted) = (World::follower(), empty_tree());
+    predicted.apply(&header(1, OpCode::CREATE), &create_txn("/a", CreateKind::Container), None);
+    commit(&mut world, "/a", &predicted);
+    world.peer_closes(world.leader_link());
+    begin_diff(&mut world, false);
+    let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: predicted.digest() as i64 });
+    let (txn, mut record) = (Txn::CreateSession { timeout_ms: 5 }, Vec::new());
+    TxnRecord { header: header(2, OpCode::CREATE_SESSION), txn, digest }.encode(&mut record);
+    world.leader_sends(kind::PROPOSAL, z(2), &record);
+    world.leader_commits(2);
+    assert!(acknowledges(&mut world, None));
+}
+
+#[test]
 fn members_that_have_logged_a_foreign_diff_do_not_elect_each_other() {
     let mut world = World::follower();
     world.peer_closes(world.leader_link());
@@ -235,6 +255,18 @@ fn a_member_waits_for_the_third_voter_unless_no_quorum_can_have_its_tree() {
         assert!(!acknowledges(&mut world, Some(tree_with("/b"))));
         assert_eq!((world.member.elected(), rebuilds(&world)), (third.map(|_| 2), 1));
         assert!(third.is_none() || offer(&mut world, 2, true));
+    }
+}
+
+#[test]
+fn a_member_asks_for_no_snapshot_before_a_quorum_has_accepted_the_leaders_tree() {
+    for serves in [false, true] {
+        let mut world = disputing(World::extended_follower());
+        world.elect(2);
+        let summary = Summary { serves, rank: (1, z(1)), lineage: tree_with("/b").lineage(), ..Summary::default() };
+        let fields = Extension(vec![Field::Summary(summary.into())]);
+        let info = extension::attach(Packet::bare(kind::LEADERINFO, z(0)).encode(), &fields);
+        assert_eq!(asks_for_snapshot(&mut world, info), serves);
     }
 }
 

@@ -168,6 +168,7 @@ impl Restore for Replay {
         // evidence.
         if let Some(logged) = logged.filter(|_| is_past_fuzzy_range) {
             self.divergence.compare_after(record, logged, &self.tree);
+            self.tree.mispredicted = self.divergence.mispredicted();
         }
     }
 }

@@ -67,6 +67,9 @@ pub struct Tree {
     /// The end of the log, while later transactions are applied.
     logged: Option<Zxid>,
     digest: u64,
+    /// The last compared transaction, if a Java leader has predicted its digest wrongly. The next comparison needs this
+    /// after a restart or a reconnect too.
+    pub(crate) mispredicted: Option<Zxid>,
     fingerprint: Fingerprint,
     fault: OnceLock<String>,
     /// The nodes whose name is not ASCII.
@@ -106,6 +109,7 @@ impl Tree {
             observer: Observer::default(),
             logged: None,
             digest: 0,
+            mispredicted: None,
             fingerprint: Fingerprint::default(),
             fault: OnceLock::new(),
             non_ascii_names: 0,

@@ -18,6 +18,9 @@ use crate::wire::proto::records::StatPersisted;
 use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{ErrorCode, Zxid};
 
+/// Bounds the search for the owners that explain a mismatch to six creates.
+const PREDICTIONS_MAX: usize = 1024;
+
 /// The state of the comparison.
 #[derive(Debug, Default)]
 pub(crate) struct Divergence {
@@ -45,6 +48,11 @@ impl Divergence {
         self.since
     }
 
+    /// For [`Tree::mispredicted`].
+    pub fn mispredicted(&self) -> Option<Zxid> {
+        self.compared.filter(|_| self.is_mispredicted)
+    }
+
     /// Takes note of a node of the snapshot.
     pub fn node(&mut self, path: &str, stat: &StatPersisted) {
         self.has_non_ascii |= !path.is_ascii();
@@ -52,8 +60,9 @@ impl Divergence {
         self.root_is_set |= path.is_empty() && (stat.mzxid != 0 || stat.aversion != 0);
     }
 
-    /// Takes note of all nodes of a tree that is loaded already.
+    /// Takes note of a tree that is loaded already, before the first comparison.
     pub fn tree(&mut self, tree: &Tree) {
+        (self.compared, self.is_mispredicted) = (tree.mispredicted, tree.mispredicted.is_some());
         self.has_non_ascii |= tree.has_non_ascii_path();
         self.has_exhausted_sequence |= tree.has_exhausted_sequence();
         tree.get("/").into_iter().for_each(|root| self.node("", &root.stat));
@@ -77,29 +86,37 @@ impl Divergence {
 
     /// Compares `tree`, to which `record` was just applied, with the digest in that record.
     pub fn compare_after(&mut self, record: &TxnRecord<'_>, logged: u64, tree: &Tree) {
-        let difference = logged.wrapping_sub(tree.digest());
-        self.is_mispredicted &= self.compared.is_some_and(|before| before.epoch() == record.header.zxid().epoch());
-        self.is_mispredicted = difference != 0
-            && (self.is_mispredicted || self.explains(&record.txn, record.header.client_id, difference, tree));
+        let (zxid, difference) = (record.header.zxid(), logged.wrapping_sub(tree.digest()));
+        let is_same_writer = self.compared.is_some_and(|before| before.epoch() == zxid.epoch());
+        let is_new = self.since.is_none() && difference != self.harmless;
+        // A multi that is too long to explain is excused only if the trees agreed just before it.
+        let is_explained = || self.explains(record, difference, tree).unwrap_or(is_same_writer);
+        self.is_mispredicted = difference != 0 && (self.is_mispredicted && is_same_writer || is_new && is_explained());
         self.excused |= self.is_mispredicted;
-        self.compare(record.header.zxid(), logged, tree);
+        self.compare(zxid, logged, tree);
     }
 
-    /// Whether a Java leader's prediction for this transaction can be off by `difference`.
-    fn explains(&self, txn: &Txn<'_>, session: i64, difference: u64, tree: &Tree) -> bool {
-        match txn {
-            Txn::Error { err } => ErrorCode(*err) == ErrorCode::MARSHALLING_ERROR,
-            Txn::Create(create) => create.path.as_deref().and_then(|path| tree.get(path)).is_some_and(|node| {
-                let mut others =
-                    [0, session, CONTAINER_OWNER].into_iter().filter(|it| *it != node.stat.ephemeral_owner);
-                others.any(|ephemeral_owner| {
-                    let predicted = StatPersisted { ephemeral_owner, ..node.stat };
-                    let predicted = digest::with_stat(node.digest(), &node.stat, &predicted);
-                    digest::replace(self.harmless, "", node.digest(), predicted) == difference
-                })
-            }),
-            _ => false,
+    /// Whether a Java leader's prediction for this transaction can be off by `difference`. `None` if it has too many
+    /// creates to try all owners.
+    fn explains(&self, record: &TxnRecord<'_>, difference: u64, tree: &Tree) -> Option<bool> {
+        let operations = match &record.txn {
+            Txn::Error { err } => return Some(ErrorCode(*err) == ErrorCode::MARSHALLING_ERROR),
+            Txn::Multi(items) => Vec::from_iter(items.iter().map(|(_, txn)| txn)),
+            txn => vec![txn],
+        };
+        let created = |txn: &Txn<'_>| if let Txn::Create(it) = txn { tree.get(it.path.as_deref()?) } else { None };
+        let mut possible = vec![self.harmless];
+        for node in operations.into_iter().filter_map(created) {
+            if possible.len() > PREDICTIONS_MAX {
+                return None;
+            }
+            let owners = [node.stat.ephemeral_owner, 0, record.header.client_id, CONTAINER_OWNER];
+            let stats = owners.map(|ephemeral_owner| StatPersisted { ephemeral_owner, ..node.stat });
+            let predicted = stats.map(|stat| digest::with_stat(node.digest(), &node.stat, &stat));
+            let with_node = |sum| predicted.map(|other| digest::replace(sum, "", node.digest(), other));
+            possible = possible.into_iter().flat_map(with_node).collect();
         }
+        Some(possible.contains(&difference))
     }
 
     /// Compares `tree` with the digest that was logged for the transaction `zxid`.

@@ -129,6 +129,8 @@ fn a_wrong_prediction_of_a_java_leader_excuses_mismatches_until_the_digests_agre
         create.kind = CreateKind::Container;
         logged[1].digest.as_mut().unwrap().tree_digest = replayed(empty(), &predicted[..2]).tree.digest() as i64;
         assert_eq!(replayed(empty(), &logged).diverged_at(), diverged);
+        logged[1].txn = Txn::Multi(vec![(OpCode::CREATE, logged[1].txn.clone())]);
+        assert_eq!(replayed(empty(), &logged).diverged_at(), diverged, "in a multi");
     }
     for (err, diverged) in [(-5, None), (-101, Some(Zxid::new(1, 2)))] {
         let mut log = log_of(&[(1, "/a", 0), (1, "/b", 0), (1, "/c", 0)]);
