@@ -3,7 +3,7 @@
 //!
 //! Must not decide what follows from a mismatch: [`super::divergence`] does.
 
-use super::role::Role;
+use super::role::{Role, Stage};
 use super::{SharedTree, Step};
 use crate::consensus::extension::{Extension, Field};
 use crate::consensus::zab::{LEADER, LinkId};
@@ -51,6 +51,7 @@ pub(super) struct Digests {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Mismatch {
     pub zxid: Zxid,
+    is_of_znodes: bool,
     /// Only the session tables differ.
     pub is_of_sessions: bool,
     /// A leader without a lineage has sent transactions of earlier epochs that do not fit this tree.
@@ -96,7 +97,12 @@ impl Digests {
 
     /// The difference from the leader of `epoch`.
     pub fn mismatch(&self, epoch: i64) -> Option<Mismatch> {
-        let at = |zxid: Zxid| Mismatch { zxid, is_of_sessions: false, may_be_foreign: i64::from(zxid.epoch()) < epoch };
+        let at = |zxid: Zxid| Mismatch {
+            zxid,
+            is_of_znodes: true,
+            is_of_sessions: false,
+            may_be_foreign: i64::from(zxid.epoch()) < epoch,
+        };
         self.exact.or(self.compared.map(at)).filter(|_| !self.agree())
     }
 
@@ -150,7 +156,7 @@ impl Digests {
             readings.add(metrics::DIGEST_MISMATCHES_COUNT, 1);
             self.exact.get_or_insert_with(|| {
                 tracing::error!(%zxid, znodes, acls, sessions, "digest mismatch: this member's data differs from the leader's");
-                Mismatch { zxid, is_of_sessions: !znodes && !acls, may_be_foreign: false }
+                Mismatch { zxid, is_of_znodes: znodes, is_of_sessions: !znodes && !acls, may_be_foreign: false }
             });
         }
         self.confirm_repair();
@@ -182,7 +188,8 @@ impl<S: SharedTree> Step<'_, S> {
         if has_digest {
             digests.sample(zxid, tree.digest());
         }
-        let differs = has_digest && digests.logged(record).is_some_and(|logged| logged != tree.digest());
+        let logged = digests.logged(record).filter(|_| has_digest);
+        let differs = logged.is_some_and(|logged| logged != tree.digest());
         match &self.member.role {
             Role::Leading(_) if differs => tree.set_fault(format!("it does not have the digest prepared for {zxid}")),
             // Any server may have prepared the earlier epochs. The fingerprint of the sync covers them.
@@ -190,6 +197,9 @@ impl<S: SharedTree> Step<'_, S> {
                 digests.note_own(zxid, tree.fingerprint(), readings);
                 if differs {
                     digests.note_exact(zxid, [true, false, false], readings);
+                } else if logged.is_some() && it.stage != Stage::Serving {
+                    // Nothing marks a Java server's interrupted SNAP sync, so the DIFF may begin in a fuzzy range.
+                    digests.exact.take_if(|mismatch| mismatch.is_of_znodes);
                 }
             }
             Role::Learning(it) if !it.has_extension && has_digest => digests.compare(record, tree, readings),

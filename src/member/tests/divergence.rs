@@ -35,6 +35,15 @@ fn commit(world: &mut World, path: &str, tree: &Tree) {
     world.leader_commits(1);
 }
 
+/// The same for transaction 2, which opens a session.
+fn commit_session(world: &mut World, tree: &Tree) {
+    let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() as i64 });
+    let (txn, mut record) = (Txn::CreateSession { timeout_ms: 5 }, Vec::new());
+    TxnRecord { header: header(2, OpCode::CREATE_SESSION), txn, digest }.encode(&mut record);
+    world.leader_sends(kind::PROPOSAL, z(2), &record);
+    world.leader_commits(2);
+}
+
 fn rebuilds(world: &World) -> usize {
     world.outputs.iter().filter(|output| matches!(output, Output::Job(Job::RebuildTree(_)))).count()
 }
@@ -189,12 +198,23 @@ fn a_wrong_prediction_of_a_java_leader_still_excuses_the_diff_of_the_next_one() 
     commit(&mut world, "/a", &predicted);
     world.peer_closes(world.leader_link());
     begin_diff(&mut world, false);
-    let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: predicted.digest() as i64 });
-    let (txn, mut record) = (Txn::CreateSession { timeout_ms: 5 }, Vec::new());
-    TxnRecord { header: header(2, OpCode::CREATE_SESSION), txn, digest }.encode(&mut record);
-    world.leader_sends(kind::PROPOSAL, z(2), &record);
-    world.leader_commits(2);
+    commit_session(&mut world, &predicted);
     assert!(acknowledges(&mut world, None));
+}
+
+#[test]
+fn a_mismatch_in_a_sync_counts_only_if_it_lasts() {
+    for (path, stays) in [("/a", true), ("/b", false)] {
+        let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+        world.elect(2);
+        offer(&mut world, 1, true);
+        world.leader_sends(kind::DIFF, z(2), &[]);
+        commit(&mut world, "/a", &tree_with("/b"));
+        commit_session(&mut world, &tree_with(path));
+        world.leader_sends(kind::NEWLEADER, z(0), &[]);
+        world.fsync();
+        assert_eq!(world.member.role.learning().is_some(), stays);
+    }
 }
 
 #[test]
