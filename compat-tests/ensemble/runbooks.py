@@ -412,9 +412,11 @@ def roll(servers: Deployment, before: Sequence[int], after: Sequence[int], is_de
         if wipes:
             servers.wipe(id)
         servers.start_in_order(id)
-        # With a dead member, the earlier list has no majority until both others have restarted.
-        if not leaving or (is_dead and servers.is_java):
+        if not leaving:
             servers.check()
+        elif is_dead and servers.is_java:
+            # Oxkeeper may wait here: the earlier list has no majority until both of its survivors have restarted.
+            wait_for(lambda id=id: mode(servers.client(id)))
     for id in leaving * (not is_dead):
         servers.stop(id)
 
