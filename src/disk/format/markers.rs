@@ -8,7 +8,7 @@ pub use super::member_state::{Committed, Markers, MemberState, Phase};
 pub use super::state_json::FileNotes;
 
 use super::epoch::{EpochFile, valid_epoch};
-use super::state_json::{SECTOR, decode_committed, decode_state, encode_committed, encode_state};
+use super::state_json::{SECTOR, decode_committed, decode_state, encode_committed, encode_state, names_entry};
 use crate::disk::fs::dirs::Dirs;
 use crate::disk::fs::error::StoreError;
 use crate::disk::fs::set_aside::remove_durably;
@@ -237,7 +237,12 @@ pub fn create_committed(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError>
 /// Overwrites `committedZxid` and its copy in place. Only its creation is fsynced, because an older value still names
 /// a committed transaction.
 pub fn write_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed) -> Result<(), StoreError> {
-    put_committed(disk, dirs, committed, false)
+    // Once a snapshot covers the first transaction of an epoch, only this file identifies that epoch. So the first
+    // record of each entry is synced.
+    let is_new = committed.entry.is_some_and(|entry| {
+        !read_small(disk, &dirs.snapshots.join(COMMITTED), SECTOR).is_ok_and(|sector| names_entry(&sector, entry))
+    });
+    put_committed(disk, dirs, committed, is_new)
 }
 
 /// Like [`write_committed`], but durable: for a value that is lower than the recorded one.

@@ -112,6 +112,12 @@ pub(super) fn encode_committed(committed: &Committed) -> String {
     }
 }
 
+/// Whether an encoded [`Committed`] has this entry, with any last transaction.
+pub(super) fn names_entry(bytes: &[u8], entry: crate::lineage::Entry) -> bool {
+    let [after, start, id, ..] = <[i64; 5]>::from(entry);
+    str::from_utf8(bytes).is_ok_and(|text| text.contains(&format!("[{after},{start},{id},")))
+}
+
 pub(super) fn decode_committed(bytes: &[u8]) -> Result<Committed, String> {
     Committed::deserialize(unseal(bytes)?).map_err(invalid)
 }
