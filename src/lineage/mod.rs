@@ -256,6 +256,9 @@ impl Lineage {
     }
 
     fn has_last_of(&self, theirs: &Entry) -> Option<bool> {
+        if self.entries.iter().any(|mine| mine.start == theirs.start && same(mine.id, theirs.id) == Some(false)) {
+            return Some(false);
+        }
         let mine = self.entries.iter().find(|mine| mine.skips(theirs) || mine.covers(theirs.last))?;
         if mine.skips(theirs) { Some(false) } else { mine.has_last_of(theirs) }
     }
