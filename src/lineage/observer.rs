@@ -23,7 +23,8 @@ pub struct Observer {
 impl Observer {
     /// A transaction is applied after the one with the zxid `before`.
     pub fn observe(&mut self, before: Zxid, header: &TxnHeader) {
-        let (zxid, id) = (header.zxid(), hash([header.time_ms, header.client_id, header.cxid.into()]));
+        // An observer master may flip the top bit of the xid in an observer's copy.
+        let (zxid, id) = (header.zxid(), hash([header.time_ms, header.client_id, (header.cxid & i32::MAX).into()]));
         match OpCode(header.op) {
             OpCode::CREATE_SESSION | OpCode::CLOSE_SESSION | OpCode::ERROR => {
                 self.last_write.get_or_insert((before, 0));
