@@ -171,7 +171,7 @@ impl<D: Disk> LogWriter<D> {
         self.pending.clear();
         self.pending.shrink_to(BUFFER_KEEP);
         if self.options.size_limit.is_some_and(|limit| self.current_bytes() > limit) {
-            self.close_current()?;
+            self.close_current(false)?;
         }
         Ok(())
     }
@@ -179,7 +179,13 @@ impl<D: Disk> LogWriter<D> {
     /// Commits and closes the current file. The next record begins a new one.
     pub fn roll(&mut self) -> Result<(), StoreError> {
         self.commit()?;
-        self.close_current()
+        self.close_current(true)
+    }
+
+    /// Like [`LogWriter::roll`], while the server goes on writing: a copy of the directory may lack the next file.
+    pub(crate) fn roll_over(&mut self) -> Result<(), StoreError> {
+        self.commit()?;
+        self.close_current(false)
     }
 
     /// Bytes of the current file, padding not counted.
@@ -277,7 +283,7 @@ impl<D: Disk> LogWriter<D> {
 
     /// Closes the current file. Even with `forceSync=no` it is synced, so that a power failure can tear only the newest
     /// log.
-    fn close_current(&mut self) -> Result<(), StoreError> {
+    fn close_current(&mut self, is_last: bool) -> Result<(), StoreError> {
         let Some(current) = &mut self.current else { return Ok(()) };
         if !self.options.force_sync {
             if let Err(error) = current.file.sync_data().map_err(StoreError::io(&current.path, "sync the log")) {
@@ -286,7 +292,7 @@ impl<D: Disk> LogWriter<D> {
             }
             current.raise_watermark(&self.dirs);
         }
-        if let Some(Err(error)) = current.watermark.take().map(OpenWatermark::close) {
+        if let Some(Err(error)) = current.watermark.take().map(|watermark| watermark.close(is_last)) {
             watermark::warn(&self.dirs, &error);
         }
         if let Some(current) = self.current.take() {
@@ -348,7 +354,7 @@ impl<D: Disk> Current<D> {
 
 impl<D: Disk> Drop for LogWriter<D> {
     fn drop(&mut self) {
-        if let Err(error) = self.close_current() {
+        if let Err(error) = self.close_current(true) {
             tracing::warn!(%error, "the transaction log was not closed cleanly");
         }
     }

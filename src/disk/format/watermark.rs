@@ -343,9 +343,12 @@ impl<F: DiskFile> OpenWatermark<F> {
         }
     }
 
-    /// Makes the last [`OpenWatermark::raise`] durable, and records that the log is closed.
-    pub fn close(self) -> io::Result<()> {
-        self.synced_log.iter().try_for_each(|first| Line::Log.write(&self.file, Some((first.0, CLOSED))))?;
+    /// Makes the last [`OpenWatermark::raise`] durable. If the log `is_last` for now, records that it is closed.
+    pub fn close(self, is_last: bool) -> io::Result<()> {
+        self.synced_log
+            .filter(|_| is_last)
+            .iter()
+            .try_for_each(|first| Line::Log.write(&self.file, Some((first.0, CLOSED))))?;
         self.file.sync_data()
     }
 }

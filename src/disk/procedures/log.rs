@@ -129,7 +129,7 @@ impl<D: Disk> TxnLog<D> {
         if !(self.is_snapshot_due(0) && is_synced()) {
             return Ok(false);
         }
-        self.writer.roll()?;
+        self.writer.roll_over()?;
         (self.transactions, self.bytes_at_snapshot) = (0, self.writer.stats().bytes);
         self.policy = self.storage.snapshot_policy(self.random.random());
         Ok(true)
