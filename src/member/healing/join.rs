@@ -23,7 +23,7 @@ pub(super) struct Offer {
     /// A quorum already follows this leader.
     pub is_established: bool,
     /// Why the files must be set aside, and whether they may be the only copy of acknowledged writes.
-    replacement: Option<(String, bool)>,
+    pub replacement: Option<(String, bool)>,
     /// The server lists in LEADERINFO, until the sync begins.
     lists: Vec<Ensemble>,
     /// The server list in NEWLEADER.
@@ -82,6 +82,12 @@ impl<S: SharedTree> Step<'_, S> {
                 self.stay_apart(guard);
             }
             return self.end_role_and_pause("it lacks transactions that were committed", pause_ms);
+        }
+        let unrivalled = self.healing().standalone.filter(|run| run.has_writes && !is_direct);
+        let lacks_rival = unrivalled.zip(summary.as_ref()).is_some_and(|(run, master)| master.last_write <= run.after);
+        if lacks_rival && self.healing().yields_to_ms.is_none() {
+            let why = "it has no write that competes with those of the standalone run";
+            return self.end_role_and_pause(why, self.member.settings.times.tick_ms);
         }
         let replacement = self.replacement(summary.as_ref());
         let contains = summary.as_ref().is_some_and(|it| self.relation_of(it) == Relation::Contains);

@@ -110,12 +110,14 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Checks the leader's snapshot. Each attempt costs a transfer and a reload, so they are rare.
     pub(in crate::member) fn accepts_snapshot(&mut self, tree: &Tree) -> bool {
-        if !self.protects_committed() || self.healing().offer.is_verified {
+        // A summary takes all of its sender's own snapshot for writes, so it may show a competitor where there is none.
+        let is_verified = self.healing().offer.is_verified;
+        if !self.protects_committed() || is_verified && self.healing().offer.replacement.is_none() {
             return true;
         }
         let healing = self.healing();
         let (theirs, ours) = match healing.standalone {
-            _ if contradicts(healing.commitment.known(), tree) => (
+            _ if !is_verified && contradicts(healing.commitment.known(), tree) => (
                 format!("its snapshot of {} has other top-level znodes", tree.zxid()),
                 format!("this member's history is committed up to {}", healing.commitment.zxid()),
             ),
