@@ -214,6 +214,7 @@ impl<S: SharedTree> Step<'_, S> {
     /// would lose if this server won an election. An epoch that the votes do not name yet is not established, and has
     /// no data.
     fn accepts_epoch(&mut self, epoch: i64) -> bool {
+        self.forget_observed_epochs();
         let (now_ms, epochs) = (self.now.ms(), self.member.role.as_learner().epochs);
         let (pause_ms, sync_ms) = (self.member.settings.check_interval_ms, self.member.settings.times.sync_ms);
         let quorum = self.member.quorum();

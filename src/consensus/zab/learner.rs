@@ -161,6 +161,11 @@ impl Learner {
         self.epochs.current = current;
     }
 
+    /// Accepts any epoch. Only an observer may, because no quorum counts on its promise.
+    pub(crate) fn forget_accepted_epoch(&mut self) {
+        self.epochs.accepted = 0;
+    }
+
     /// The leader's epoch, or 0 before LEADERINFO.
     pub(crate) fn epoch(&self) -> i64 {
         self.epoch

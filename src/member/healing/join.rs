@@ -103,6 +103,15 @@ impl<S: SharedTree> Step<'_, S> {
         self.prepare_ack_epoch();
     }
 
+    /// A leader does not begin a later epoch for an observer, so one that yields gives up its epochs with its data.
+    pub(in crate::member) fn forget_observed_epochs(&mut self) {
+        let (yields, learning) = (self.healing().yields_to_ms.is_some(), self.member.role.as_learner());
+        if yields && learning.learner.observes() {
+            (learning.epochs.accepted, learning.epochs.current) = (0, 0);
+            learning.learner.forget_accepted_epoch();
+        }
+    }
+
     /// Why no DIFF or TRUNC can turn this member's data into the leader's.
     fn replacement(&mut self, leader: Option<&Summary>) -> Option<(String, bool)> {
         let (own, is_partial) = (self.own_lineage(), self.member.is_partial);

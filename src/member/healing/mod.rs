@@ -238,7 +238,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.protect_standalone_writes();
             self.lower_committed_if_due();
         } else if epoch != *state.accepted.end() {
-            (state.accepted, state.lineage) = (*state.accepted.end()..=epoch, lineage);
+            (state.accepted, state.lineage) = (epoch.min(*state.accepted.end())..=epoch, lineage);
             self.save_member_state();
         }
         self.emit(Output::Job(Job::WriteEpoch(file, epoch)));
