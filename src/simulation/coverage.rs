@@ -101,7 +101,7 @@ counters! {
     Held = "connection held through an election",
     OutputWithheld = "output withheld for lack of a lease",
     AppliedAhead = "transaction applied ahead of a slow log",
-    LeaseChecked = "session expired while its client had a connection",
+    LeaseChecked = "strict: session expired while its client had a connection",
     SingleFault = "strict: one partial failure of a healthy ensemble",
     LinearizableRead = "linearizable read",
     Healed = "member serves again after an accident",

@@ -180,7 +180,8 @@ impl Check<'_> {
         let files = &self.state.files[n];
         let transactions = files.transactions[..files.count_until(tree.zxid())].to_vec();
         let fuzzy_until = transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let is_diverged = files.is_diverged && self.history.digest_at(fuzzy_until) != Some(tree.digest());
+        let is_diverged =
+            files.is_diverged && self.history.digest_at(fuzzy_until).is_some_and(|right| right != tree.digest());
         SnapshotEnd { fuzzy_until, transactions, is_diverged }
     }
 
@@ -257,10 +258,6 @@ impl Check<'_> {
         }
         files.adopt_snapshot(base);
         files.transactions.append(&mut replayed.0);
-        if files.has_leftovers && !files.is_whole_at(last) {
-            // A Java server leaves no marker of an incomplete SNAP sync.
-            (files.has_wrong_digests, self.state.has_dispute) = (true, true);
-        }
         if self.plan.is_standalone {
             self.history.forget_proposals_after(last);
         }

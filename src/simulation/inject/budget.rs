@@ -75,8 +75,9 @@ impl Budget {
 
     /// An epoch that a held member has accepted may never begin.
     pub fn calm_down(&mut self, world: &World) {
+        let last = (0..self.0.len()).map(|n| world.checker.files(n).last()).max().unwrap_or_default();
         for until in self.0.iter_mut().filter_map(|record| record.held_until.as_mut()) {
-            *until = Zxid(until.0.min(world.history.last().0 + OUTSTANDING_MAX));
+            *until = Zxid(until.0.min(last.0 + OUTSTANDING_MAX));
         }
     }
 
