@@ -236,6 +236,7 @@ impl Check<'_> {
         if last < durable {
             files.suffer();
             files.lacks_data = true;
+            files.kept.take_if(|(kept, _)| *kept > last && files.is_damaged);
         }
         (files.durable, files.is_lost) = (last, false);
         let mut replayed = Replayed::default();
