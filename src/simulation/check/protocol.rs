@@ -16,6 +16,7 @@ use crate::simulation::driver::{Death, Process};
 use crate::simulation::network::LEARNER;
 use crate::state::engine::forwarding_error;
 use crate::wire::jute::Reader;
+use crate::wire::proto::txn::TxnRecord;
 use crate::wire::proto::{JUTE_MAX_BUFFER, OpCode, Zxid};
 use bytes::Bytes;
 
@@ -130,6 +131,10 @@ impl Check<'_> {
         for at in before..count {
             let (zxid, record) = self.state.files[n].transactions[at].clone();
             self.say(n, format_args!("applies {zxid}"));
+            // The close of a session whose timeout has flipped takes that bit into the sum that learners compare.
+            if p.has_flipped_bit && TxnRecord::decode(&record).is_ok_and(|it| it.header.op == OpCode::CLOSE_SESSION.0) {
+                (self.state.files[n].has_wrong_digests, self.state.has_dispute) = (true, true);
+            }
             self.model(|_| Step::Deliver { node: n, zxid });
             self.history.commit(at, zxid, &record, n, Some(p.epoch()));
             let durable = self.state.files[n].durable;
