@@ -87,3 +87,20 @@ fn the_stored_form_is_stable() {
     let text = serde_json::to_string(&of(&[(1, 1, 2)]).chosen_at(3)).unwrap();
     assert_eq!(text, r#"{"entries":[[0,4294967296,2268444099,4294967298,1039450219]],"chosen_ms":3}"#);
 }
+
+#[test]
+fn another_identity_of_an_epoch_is_a_fork_even_if_a_gap_follows_it() {
+    let after_gap = observed(&history(&[(1, 1, 3), (2, 1, 5)]), 5);
+    let shorter = of(&[(1, 1, 3)]).merged(&after_gap).unwrap();
+    assert_eq!(shorter.relation_to(&of(&[(1, 2, 9)])), Relation::Forked(Zxid::ZERO));
+}
+
+#[test]
+fn the_xid_that_an_observer_master_rewrites_keeps_its_identity() {
+    let [original, rewritten] = [7, 7 ^ i32::MIN].map(|cxid| {
+        let (mut observer, zxid) = (Observer::default(), Zxid::new(1, 1));
+        observer.observe(Zxid::ZERO, &TxnHeader { client_id: 1, cxid, zxid: zxid.0, time_ms: 1, op: OpCode::ERROR.0 });
+        observer.lineage(zxid)
+    });
+    assert_eq!(original.relation_to(&rewritten), Relation::Contains);
+}
