@@ -96,5 +96,8 @@ pub use {
     telemetry::log_output,
 };
 
+#[doc(hidden)]
+pub use {consensus::extension::fuzz as fuzz_extension, reactor::keeper::fuzz::run as fuzz_keeper};
+
 #[cfg(test)]
 mod tidy;

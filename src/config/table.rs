@@ -137,6 +137,10 @@ methods {
     oversize_request_reply: bool = Key::prop("oversizeRequest.reply", Bool, "false", Now),
         "Answer a request that exceeds jute.maxbuffer by at most 64 MB with BadArguments, instead of closing the \
          connection.";
+    keeper_extensions_enabled: bool = Key::prop("keeperExtensions.enabled", Bool, "false", Now),
+        "Offer the protocol extensions of ClickHouse Keeper to clients that ask for them. Set it on all members.";
+    keeper_extensions_availability_zone: Option<String> = Key::prop("keeperExtensions.availabilityZone", Text, "", Now),
+        "Availability zone of this server, which ClickHouse reads to prefer a nearby member.";
 }
 "Throttling" {
     request_throttle_max_requests: i32 = Key::prop("request_throttle_max_requests", IntOrDefault, "0", Now),

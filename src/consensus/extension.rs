@@ -59,6 +59,8 @@ pub enum Field {
     Voter(VoterReport),
     /// The zxid up to which each session has received its watch events. It is the last field of its packet.
     Receipts(Vec<(SessionId, Zxid)>),
+    /// In LEADERINFO: the leader prepares the writes of ClickHouse Keeper.
+    KeeperWrites,
 }
 
 /// The periodic message from a serving learner to the leader.
@@ -111,6 +113,7 @@ impl Field {
             }
             Field::Voter(it) => (9, [&[it.wants_election.into(), it.serving_epoch], &it.receives[..]].concat()),
             Field::Receipts(pairs) => (10, pairs.iter().flat_map(|(session, zxid)| [*session, zxid.0]).collect()),
+            Field::KeeperWrites => (30, Vec::new()),
         }
     }
 
@@ -140,6 +143,7 @@ impl Field {
                 Field::Voter(VoterReport { wants_election: wants != 0, serving_epoch, receives: receives.into() })
             }
             (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
+            (30, _) => Field::KeeperWrites,
             (1..=9, _) => return Err(DecodeError::Value(tag.into())),
             _ => return Ok(None),
         }))
@@ -199,21 +203,29 @@ fn is_greeting(packet_kind: i32) -> bool {
     matches!(packet_kind, kind::FOLLOWERINFO | kind::OBSERVERINFO | kind::LEADERINFO)
 }
 
-/// Adds the announcement to an encoded FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet, if it `is_wanted`.
-pub fn announce(encoded: Bytes, is_wanted: impl FnOnce() -> bool) -> Bytes {
-    if !Reader::unlimited(&encoded).int().is_ok_and(is_greeting) || !is_wanted() {
+/// Adds the announcement to an encoded FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet, if there is one.
+pub fn announce(encoded: Bytes, announcement: impl FnOnce() -> Option<Extension>) -> Bytes {
+    if !Reader::unlimited(&encoded).int().is_ok_and(is_greeting) {
         return encoded;
     }
+    let Some(extension) = announcement() else { return encoded };
     let packet = Packet::decode(&mut BytesMut::from(encoded), usize::MAX);
     let mut packet = packet.ok().flatten().expect("this server has encoded it");
-    packet.ids.get_or_insert_default().push(Id::new(SCHEME, BASE64_STANDARD.encode(Extension::default().encode())));
+    packet.ids.get_or_insert_default().push(Id::new(SCHEME, BASE64_STANDARD.encode(extension.encode())));
     packet.encode()
 }
 
-/// Whether this is a FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet with the announcement.
-pub fn is_announced(packet: &Packet) -> bool {
-    let decodes = |id: &Id| BASE64_STANDARD.decode(id.id.as_bytes()).is_ok_and(|it| Extension::decode(&it).is_ok());
-    is_greeting(packet.kind) && packet.ids.iter().flatten().any(|id| id.scheme == SCHEME && decodes(id))
+/// The announcement of a FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet.
+pub fn announcement(packet: &Packet) -> Option<Extension> {
+    let decode = |id: &Id| Extension::decode(&BASE64_STANDARD.decode(id.id.as_bytes()).ok()?).ok();
+    packet.ids.iter().flatten().filter(|id| is_greeting(packet.kind) && id.scheme == SCHEME).find_map(decode)
+}
+
+/// For the fuzz target: an extension that can be decoded survives a round trip.
+pub fn fuzz(bytes: &[u8]) {
+    if let Ok(extension) = Extension::decode(bytes) {
+        assert_eq!(Extension::decode(&extension.encode()), Ok(extension));
+    }
 }
 
 #[cfg(test)]
@@ -258,8 +270,10 @@ mod tests {
     fn only_greetings_carry_the_announcement() {
         for (packet_kind, expected) in [(kind::FOLLOWERINFO, true), (kind::LEADERINFO, true), (kind::REQUEST, false)] {
             let packet = Packet::bare(packet_kind, Zxid(1));
-            let sent = Packet::decode(&mut announce(packet.encode(), || true).into(), 100).unwrap().unwrap();
-            assert_eq!((is_announced(&packet), is_announced(&sent)), (false, expected));
+            let sent = Packet::decode(&mut announce(packet.encode(), || Some(Extension::default())).into(), 100)
+                .unwrap()
+                .unwrap();
+            assert_eq!((announcement(&packet).is_some(), announcement(&sent).is_some()), (false, expected));
         }
     }
 

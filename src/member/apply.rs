@@ -7,9 +7,10 @@ use super::pending::{Pending, Requester, Work};
 use super::role::Role;
 use super::{Output, SharedTree, Step};
 use crate::mutant::{self, Mutant};
-use crate::reactor::{Delivery, Item, Listings, ReadRequest, count_namespace, execute, put_write_reply};
+use crate::reactor::{Delivery, Item, Listings, ReadRequest, execute, keeper, put_write_reply};
 use crate::state::tree::{Change, Outcome, Tree};
 use crate::wire::jute::Text;
+use crate::wire::proto::keeper::is_write as is_keeper_write;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{ErrorCode, OpCode, Zxid};
@@ -113,6 +114,19 @@ impl<S: SharedTree> Step<'_, S> {
         replies.deliveries
     }
 
+    fn put_reply(&self, frame: &mut Vec<u8>, requester: &Requester, record: &TxnRecord<'_>, mut outcome: Outcome<'_>) {
+        if let (Outcome::Failed(error), Some(known)) = (&mut outcome, requester.error) {
+            *error = known;
+        }
+        frame.reserve(REPLY_BYTES);
+        if is_keeper_write(requester.op) {
+            let request = (requester.op, &*requester.body);
+            keeper::put_reply(frame, request, record, &outcome, self.member.settings.audit);
+        } else {
+            put_write_reply(frame, requester.xid, record.header.zxid(), requester.op, &outcome);
+        }
+    }
+
     fn answer_sync(&self, tree: &Tree, session: SessionId, requester: &Requester, replies: &mut Replies) {
         let Requester { xid, op, ref body, ref identities, .. } = *requester;
         let (field_max, policy) = (self.member.settings.field_max, &self.member.engine.rules().policy);
@@ -161,7 +175,7 @@ impl<S: SharedTree> Step<'_, S> {
                 // batch.
                 self.shared.set_watching(reactor);
             }
-            count_namespace(&mut self.member.metrics.readings, &request, &delivery.bytes[start..]);
+            read.count_namespace(&mut self.member.metrics.readings, &request, &delivery.bytes[start..]);
         }
     }
 
@@ -192,16 +206,12 @@ impl<S: SharedTree> Step<'_, S> {
         }
         let mut changes = (0..self.member.settings.reactors).any(|id| self.is_watching(id)).then(Vec::new);
         let ttl_nodes = tree.ttl_count();
-        let mut outcome = tree.apply(&record.header, &record.txn, changes.as_mut());
+        let outcome = tree.apply(&record.header, &record.txn, changes.as_mut());
         let has_moved = outcome.says(ErrorCode::SESSION_MOVED);
         let closes = matches!(record.txn, Txn::CloseSession { .. }) && !matches!(outcome, Outcome::Failed(_));
         count_written(&mut self.member.metrics.readings, &record.txn, &outcome, tree.ttl_count() - ttl_nodes);
         if let Some(requester) = requester.filter(|requester| requester.opens.is_none()) {
-            if let (Outcome::Failed(error), Some(known)) = (&mut outcome, requester.error) {
-                *error = known;
-            }
-            replies.frame.reserve(REPLY_BYTES);
-            put_write_reply(&mut replies.frame, requester.xid, zxid, requester.op, &outcome);
+            self.put_reply(&mut replies.frame, requester, &record, outcome);
         }
         self.member.engine.applied(zxid);
         self.deliver_changes(changes.unwrap_or_default(), replies);

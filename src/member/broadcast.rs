@@ -70,9 +70,12 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     pub(super) fn send(&mut self, link: LinkId, packet: Bytes) {
-        let packet = extension::announce(packet, || match link {
-            LEADER => self.member.settings.has_extension,
-            _ => self.member.role.learners().is_some_and(|learners| learners.has_extension(link)),
+        let packet = extension::announce(packet, || {
+            let is_wanted = match link {
+                LEADER => self.member.settings.has_extension,
+                _ => self.member.role.learners().is_some_and(|learners| learners.has_extension(link)),
+            };
+            is_wanted.then(|| extension::Extension(Vec::from_iter(self.member.keeper_announcement())))
         });
         let link = if link == LEADER { self.member.role.as_learner().link } else { link };
         self.emit(Output::Send { link, packet });
@@ -131,11 +134,14 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// An observer master only relays the extension, so it offers none that its own leader lacks.
     fn note_announcement(&mut self, link: LinkId, packet: &Packet) {
-        if !extension::is_announced(packet) || !self.member.settings.has_extension {
+        let Some(announced) = extension::announcement(packet).filter(|_| self.member.settings.has_extension) else {
             return;
-        }
+        };
         match &mut self.member.role {
-            Role::Learning(learning) if link == LEADER => learning.has_extension = true,
+            Role::Learning(learning) if link == LEADER => {
+                learning.has_extension = true;
+                learning.has_keeper_writes = announced.0.contains(&extension::Field::KeeperWrites);
+            }
             Role::Learning(learning) if !learning.has_extension => {}
             role => role.learners().into_iter().for_each(|learners| learners.set_extension(link)),
         }

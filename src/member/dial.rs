@@ -232,6 +232,7 @@ impl<S: SharedTree> Step<'_, S> {
             contact_ms: self.now.ms(),
             connected_ms: self.now.ms(),
             has_extension: false,
+            has_keeper_writes: false,
             report: Default::default(),
             silence: Default::default(),
             drain_until_ms: 0,

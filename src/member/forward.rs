@@ -14,7 +14,7 @@ use crate::state::engine::{Before, forwarding_error};
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
-use crate::wire::proto::{ErrorCode, OpCode, Zxid};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid, keeper};
 use queue::AwaitedSync;
 
 /// The data of a REQUEST packet.
@@ -70,14 +70,18 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.engine.local_sessions.set_closing(session);
             return self.member.role.as_learner().forwarding.defer_local_close(session, requester);
         }
-        let packet =
-            match if requester.opens.is_some() { None } else { forwarding_error(op, &requester.body, field_max) } {
-                None => ForwardedRequest { session, xid, op, body: &requester.body }.packet(&requester.identities),
-                Some(error) => {
-                    requester.error = Some(error);
-                    ForwardedRequest::placeholder(session, xid).packet(&[])
-                }
-            };
+        let error = match requester.opens {
+            Some(_) => None,
+            None if keeper::is_write(op) && !self.member.has_keeper_writes() => Some(ErrorCode::UNIMPLEMENTED),
+            None => forwarding_error(op, &requester.body, field_max),
+        };
+        let packet = match error {
+            None => ForwardedRequest { session, xid, op, body: &requester.body }.packet(&requester.identities),
+            Some(error) => {
+                requester.error = Some(error);
+                ForwardedRequest::placeholder(session, xid).packet(&[])
+            }
+        };
         self.send(LEADER, packet.encode());
         let learning = self.member.role.as_learner();
         learning.forwarding.sent(session, requester, learning.learner.last_made());

@@ -57,6 +57,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.next_heartbeat_ms = Some(self.now.ms());
     }
 
+    /// Sets the terms of a new connection, before its handshake is answered.
     pub(super) fn open_lease(
         &mut self,
         session: SessionId,
@@ -64,6 +65,7 @@ impl<S: SharedTree> Step<'_, S> {
         touch: &Arc<Touch>,
         timeout_ms: i32,
     ) {
+        touch.client.reset_keeper_writes(self.member.has_keeper_writes());
         if matches!(self.member.mode(), Mode::Standalone | Mode::ReadOnly) {
             // A local session may have had a lease before read-only mode began.
             touch.lease_until(i64::MAX);

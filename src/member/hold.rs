@@ -170,6 +170,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.give_up_hold("this server leads, and leaderServes is off");
         }
         let (shared, Some(hold)) = (self.shared, self.member.hold.take()) else { return };
+        self.review_keeper_offers();
         assert!(!self.member.is_partial, "ATOMIC: clients resume on an incomplete snapshot");
         let Release { deliveries, closed, resumed, resubmitted, position } =
             hold.release(epoch, |session, connection| self.member.engine.table_of(session).is_at(session, connection));

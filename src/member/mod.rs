@@ -34,6 +34,7 @@ mod heartbeat;
 mod hold;
 mod install;
 mod io;
+mod keeper;
 mod lease;
 mod lifecycle;
 mod metrics;

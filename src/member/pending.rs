@@ -5,6 +5,7 @@ use crate::reactor::{Submission, WaitingRead, Wanted};
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::wire::jute::{Decode, Reader};
 use crate::wire::proto::acl::Id;
+use crate::wire::proto::keeper::logged_as;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::txn::TxnHeader;
 use crate::wire::proto::{ErrorCode, OpCode, Zxid};
@@ -36,7 +37,7 @@ pub(super) struct Requester {
 impl Requester {
     /// Whether a transaction of its session with this header is its result.
     pub fn is_answered_by(&self, xid: i32, op: OpCode) -> bool {
-        self.xid == xid && (self.op == op || op == OpCode::ERROR)
+        self.xid == xid && (logged_as(self.op) == logged_as(op) || op == OpCode::ERROR)
     }
 
     pub fn into_submission(self, session: SessionId) -> Submission {

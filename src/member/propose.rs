@@ -15,7 +15,7 @@ use crate::telemetry::metrics;
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
-use crate::wire::proto::{Class, ErrorCode, OpCode, Zxid};
+use crate::wire::proto::{Class, ErrorCode, OpCode, Zxid, keeper};
 use bytes::Bytes;
 use std::ops::Range;
 
@@ -124,6 +124,10 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         let owner = self.owner_of(link);
+        let is_known = match keeper::is_write(op) {
+            true => self.member.has_keeper_writes(),
+            false => matches!(op.class(), Some(Class::Write | Class::Session)),
+        };
         let sessions = &mut self.member.engine.sessions;
         // A Java follower forwards whatever its client sends. That is the client's fault, and it waits for a reply.
         let error = match (op, Reader::unlimited(body).int()) {
@@ -133,7 +137,7 @@ impl<S: SharedTree> Step<'_, S> {
                 None
             }
             (OpCode::CREATE_SESSION, Err(_)) => Some(ErrorCode::MARSHALLING_ERROR),
-            _ if !matches!(op.class(), Some(Class::Write | Class::Session)) => Some(ErrorCode::UNIMPLEMENTED),
+            _ if !is_known => Some(ErrorCode::UNIMPLEMENTED),
             (OpCode::CLOSE_SESSION, _) => None,
             _ => (!sessions.own(session, owner)).then_some(ErrorCode::SESSION_MOVED),
         };

@@ -162,6 +162,8 @@ pub(super) struct Learning {
     pub connected_ms: i64,
     /// Both ends of the link have announced the extension.
     pub has_extension: bool,
+    /// The leader has announced that it prepares the writes of ClickHouse Keeper.
+    pub has_keeper_writes: bool,
     pub report: LeaderReport,
     pub silence: Silence,
     /// Until when a shutdown waits for the forwarded requests.

@@ -79,6 +79,8 @@ pub struct Settings {
     pub has_key_scheme: bool,
     /// `sequenceOverflow.refuse`.
     pub refuses_sequence_overflow: bool,
+    /// `keeperExtensions.enabled`.
+    pub keeper_extensions: bool,
     /// `selfHealing.enabled`.
     pub self_healing: bool,
     /// `holdClients.enabled`.
@@ -150,6 +152,7 @@ impl Settings {
             audit: config.audit_enable,
             has_key_scheme: config.auth_schemes().contains(crate::security::auth::key::SCHEME),
             refuses_sequence_overflow: config.sequence_overflow_refuse(),
+            keeper_extensions: config.keeper_extensions_enabled(),
             self_healing: config.self_healing_enabled(),
             holds_clients: config.hold_clients_enabled(),
             leader_serves: config.leader_serves,

@@ -3,9 +3,9 @@
 
 use super::{Number, Settings, Turn};
 use crate::telemetry::audit::{self, Event};
-use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{OpCode, keeper};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -29,9 +29,17 @@ impl Audited {
         let ip = identities.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str());
         let field_max = settings.field_max;
         let request = audit::Request { session, user: user.as_deref(), ip, op, body, field_max };
-        let events: Vec<Event> = audit::events(&request, reply);
+        let events: Vec<Event> = match keeper::is_write(op) {
+            true => audit::keeper::events(&request, split_reply(reply).1),
+            false => audit::events(&request, reply),
+        };
         turn.audited.extend(events);
     }
+}
+
+/// Splits a delivered reply into its frame and the transaction that `keeper::put_reply` may have appended.
+pub(super) fn split_reply(delivered: &[u8]) -> (&[u8], &[u8]) {
+    delivered.split_at(super::statistics::frames(delivered).next().map_or(delivered.len(), <[u8]>::len))
 }
 
 /// The writes in flight of closed connections, which still take effect and must be audited. Replies are matched by

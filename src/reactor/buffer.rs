@@ -13,6 +13,8 @@ const SPARE_MAX: usize = 8 << 10;
 pub struct Buffer {
     bytes: Vec<u8>,
     consumed: usize,
+    /// How many of the waiting bytes have their final framing. Only connections with 64-bit xids use it.
+    sealed: usize,
     /// Frames behind `bytes` that are not copied yet.
     shared: Option<Box<SharedFrames>>,
 }
@@ -62,6 +64,17 @@ impl Buffer {
         shared.frames.push(frame);
     }
 
+    /// Marks all contents as having their final framing.
+    pub(super) fn seal(&mut self) {
+        self.sealed = self.len();
+    }
+
+    /// Removes what was appended since [`Buffer::seal`].
+    pub(super) fn take_unsealed(&mut self) -> Vec<u8> {
+        let start = self.consumed + self.sealed;
+        self.end().split_off(start)
+    }
+
     pub(super) fn has_shared(&self) -> bool {
         self.shared.is_some()
     }
@@ -82,6 +95,7 @@ impl Buffer {
     /// of a long backlog (BOUNDED).
     pub(super) fn consume(&mut self, count: usize) {
         self.consumed += count;
+        self.sealed = self.sealed.saturating_sub(count);
         if self.consumed >= self.bytes.len() / 2 {
             self.bytes.drain(..self.consumed);
             self.consumed = 0;

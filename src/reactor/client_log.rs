@@ -24,6 +24,7 @@ pub(super) enum Topic {
     Evicted,
     Oversize,
     BadLength,
+    KeeperShadowed,
     TooManyLargeRequests,
 }
 

@@ -7,6 +7,7 @@ use super::buffer::Buffer;
 use super::handshake::Handshake;
 use super::identities::Principal;
 use super::input::Backpressure;
+use super::keeper::{Dialect, Framing};
 use super::limits::Usage;
 use super::oversize::Oversize;
 use super::queue::RequestQueue;
@@ -73,6 +74,9 @@ pub struct Connection {
     /// The client has closed its socket. The writes that it had sent are still submitted.
     pub(super) is_disconnected: bool,
     pub(super) handshake: Handshake,
+    pub(super) dialect: Dialect,
+    /// Set if the handshake has asked for 64-bit xids or trace contexts.
+    pub(super) framing: Option<Box<Framing>>,
     pub(super) principal: Principal,
     pub(super) sasl: Exchange,
 
@@ -103,6 +107,8 @@ impl Connection {
             state: State::Fresh,
             is_disconnected: false,
             handshake: Handshake::default(),
+            dialect: Dialect::Stock,
+            framing: None,
             principal,
             sasl: Exchange::default(),
             input: Buffer::default(),

@@ -1,7 +1,7 @@
 //! Processes what the member core delivers: changes of the tree, replies to writes and carried reads, and the results
 //! of handshakes. Then resumes the connections that waited for them.
 
-use super::auditing::OrphanedWrites;
+use super::auditing::{OrphanedWrites, split_reply};
 use super::connection::State;
 use super::limits::SMALL_REPLY;
 use super::queue::PendingWrite;
@@ -111,14 +111,14 @@ impl Reactor {
     fn complete_write(
         &mut self,
         number: Number,
-        (xid, zxid, reply): (i32, Zxid, &[u8]),
+        (xid, zxid, delivered): (i32, Zxid, &[u8]),
         close: bool,
         now_ms: i64,
         turn: &mut Turn,
     ) {
         let Some(connection) = self.connections.get_mut(number) else {
             self.readings.add(metrics::STALE_REPLIES, i64::from(!close));
-            self.orphaned_writes.complete(&self.settings, number, reply, turn);
+            self.orphaned_writes.complete(&self.settings, number, delivered, turn);
             return;
         };
         turn.flush.push(number);
@@ -127,6 +127,7 @@ impl Reactor {
             self.unblocked.push((number, true));
             return;
         }
+        let (reply, _) = split_reply(delivered);
         connection.put_reply(reply);
         if self.settings.ensemble {
             self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.queue.len() as i64 + 1);
@@ -142,7 +143,7 @@ impl Reactor {
             }
             self.talkers.write_replied(connection, op, prefix, reply.len(), latency);
             if let Some(audited) = audited {
-                audited.record(&self.settings, reply, turn);
+                audited.record(&self.settings, delivered, turn);
             }
             self.log.slow.check_latency(&self.settings, connection, op, xid, path.as_deref(), latency, now_ms);
             self.log.large_replies.check(connection, Some(op), reply.len(), || path.as_deref(), now_ms);

@@ -4,6 +4,7 @@
 
 use super::client_log::Topic;
 use super::connection::{Connection, State};
+use super::keeper::Framing;
 use super::read::end_reply;
 use super::{Number, Reactor, Submission, Turn, Wanted};
 use crate::state::engine::{ConnectionKey, Touch};
@@ -56,7 +57,17 @@ impl Handshake {
 impl Reactor {
     pub(super) fn connect(&mut self, tree: &Tree, number: Number, frame: &[u8], now_ms: i64, turn: &mut Turn) {
         let Some(connection) = self.connections.get_mut(number) else { return };
-        let mut reader = Reader::new(frame, self.settings.field_max);
+        let stock_frame;
+        (connection.framing, stock_frame) = match self.keeper.as_ref().map_or(Ok(None), |_| Framing::negotiate(frame)) {
+            Ok(negotiated) => negotiated.unzip(),
+            Err(why) => {
+                if let Some(withheld) = self.log.pass(Topic::BadConnectRequest, now_ms) {
+                    tracing::info!(peer = %connection.remote, withheld, "closing the connection: {why}");
+                }
+                return self.disconnect(number, turn);
+            }
+        };
+        let mut reader = Reader::new(stock_frame.as_deref().unwrap_or(frame), self.settings.field_max);
         let Ok(request) = ConnectRequest::decode(&mut reader) else {
             if let Some(withheld) = self.log.pass(Topic::BadConnectRequest, now_ms) {
                 tracing::warn!(peer = %connection.remote, withheld, "closing the connection: the first packet is not a ConnectRequest");
@@ -159,11 +170,13 @@ impl Connection {
         let out = self.output.end();
         let frame = out.len();
         out.extend_from_slice(&[0; 4]);
-        ConnectResponse { protocol_version: 0, timeout_ms, session_id, password: Some(&password) }.encode(out);
+        let protocol_version = self.framing.as_ref().map_or(0, |framing| framing.version());
+        ConnectResponse { protocol_version, timeout_ms, session_id, password: Some(&password) }.encode(out);
         if self.handshake.has_read_only_field {
             self.handshake.read_only.encode(out);
         }
         end_reply(out, frame);
+        self.output.seal();
     }
 }
 

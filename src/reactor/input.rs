@@ -6,7 +6,7 @@ use super::limits::{Limits, TIGHT_INPUT};
 use super::oversize::{Oversize, Verdict};
 use super::set_watches::is_set_watches;
 use super::work::{self, ITERATION_WORK, REQUEST_WORK};
-use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, is_submitted, op_of, statistics};
+use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, is_submitted, keeper, op_of, statistics};
 use crate::policy::throttle::{Entry, RequestThrottle, WaitingRequest, pauses_reading};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -184,13 +184,18 @@ impl Reactor {
     /// Processes bytes from a client. A connection starts with either a four-letter word or a ConnectRequest.
     pub fn receive(&mut self, tree: &Tree, number: Number, bytes: &[u8], load: usize, now_ms: i64, turn: &mut Turn) {
         self.stats.bytes_received += bytes.len() as u64;
-        let mut is_probe = false;
+        let (mut is_probe, mut is_fresh, mut translated) = (false, false, None);
         if let Some(connection) = self.connections.get_mut(number) {
             connection.activity.received(bytes.len(), now_ms);
             is_probe = self.is_scheduled && !connection.activity.is_heavy(|| now_ms);
+            is_fresh = matches!(connection.state, State::Fresh);
+            translated = connection.framing.as_mut().map(|framing| framing.translate_input(bytes));
         }
         self.work.begin_input(bytes.len(), is_probe);
-        self.process_input(tree, number, bytes, load, now_ms, turn);
+        self.process_input(tree, number, translated.as_deref().unwrap_or(bytes), load, now_ms, turn);
+        if is_fresh || translated.is_some() {
+            self.check_framing(number, is_fresh, now_ms, turn);
+        }
         self.charge(number, 0, now_ms, turn);
     }
 
@@ -277,6 +282,7 @@ impl Reactor {
             }
             let length = usize::try_from(i32::from_be_bytes(*head)).unwrap_or(usize::MAX);
             let is_open = matches!(connection.state, State::Open { .. });
+            let length = if is_open || self.keeper.is_none() { length } else { keeper::handshake_length(length, body) };
             let op = op_of(body).filter(|_| is_open);
             if length > self.settings.frame_max {
                 match Verdict::of(length, is_open, op, limits) {

@@ -5,10 +5,8 @@ use super::queue::PendingWrite;
 use super::{HEADER, Number, Reactor, Submission, Turn, Wanted};
 use crate::state::tree::Tree;
 use crate::telemetry::talkers::path_bytes;
-use crate::wire::jute::{Decode, Reader};
-use crate::wire::proto::OpCode;
-use crate::wire::proto::records::{MultiHeader, PathWatchRequest};
 use crate::wire::proto::session::SessionId;
+use crate::wire::proto::{OpCode, keeper};
 
 /// The record of a sync of `/`.
 const SYNC_ROOT: [u8; 5] = [0, 0, 0, 1, b'/'];
@@ -22,6 +20,10 @@ pub(crate) struct Linearizable {
 
 fn is_within(path: &[u8], root: &[u8]) -> bool {
     path.strip_prefix(root).is_some_and(|rest| rest.first().is_none_or(|next| *next == b'/'))
+}
+
+fn is_child(path: &[u8], parent: &[u8]) -> bool {
+    path.iter().rposition(|byte| *byte == b'/').is_some_and(|slash| &path[..slash.max(1)] == parent)
 }
 
 impl Linearizable {
@@ -40,18 +42,15 @@ impl Linearizable {
         let path = || path_bytes(op, body).unwrap_or_default();
         match op {
             OpCode::EXISTS | OpCode::GET_DATA | OpCode::GET_ACL => contains(path()),
-            OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => contains(path()),
+            OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::FILTERED_LIST => contains(path()),
+            // It reads the children too.
+            OpCode::LIST_WITH_DATA => contains(path()) || self.roots.iter().any(|root| is_child(root, path())),
             // These read everything below their path.
-            OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::GET_EPHEMERALS => {
+            OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::GET_EPHEMERALS | OpCode::LIST_RECURSIVE => {
                 contains(path()) || self.roots.iter().any(|root| root.starts_with(path()))
             }
             OpCode::MULTI_READ => {
-                let mut reader = Reader::unlimited(body);
-                let mut paths = std::iter::from_fn(|| {
-                    MultiHeader::decode(&mut reader).ok().filter(|header| !header.done)?;
-                    PathWatchRequest::decode(&mut reader).ok()
-                });
-                paths.any(|read| read.path.is_some_and(|path| contains(path.as_bytes())))
+                keeper::operations(op, body).flatten().any(|part| self.reads_any(part.op, part.record))
             }
             _ => false,
         }
@@ -73,7 +72,7 @@ impl Reactor {
             Err(why) => return self.refuse_large(number, why, now_ms, turn),
         };
         let Some(connection) = self.connections.get_mut(number) else { return };
-        let (reads, identities) = (connection.queue.carry_reads(), connection.principal.ids().clone());
+        let (reads, identities) = (connection.queue.carry_reads(self.multi_read), connection.principal.ids().clone());
         let (prefix, path, audited) = (None, None, None);
         let sync = PendingWrite {
             op: OpCode::SYNC,
@@ -98,6 +97,7 @@ mod tests {
     use super::*;
     use crate::wire::jute::Encode;
     use crate::wire::proto::records::MULTI_END;
+    use crate::wire::proto::records::{MultiHeader, PathWatchRequest};
 
     fn read(path: &str) -> Vec<u8> {
         PathWatchRequest { path: Some(path.into()), watch: false }.to_bytes()

@@ -5,7 +5,7 @@ use super::catch_up::Batch;
 use super::limits::{Resource, SMALL_REPLY};
 use super::read::{Progress, ReadLimits, execute_within};
 use super::work::{ITERATION_WORK, REQUEST_WORK, WATCH_WORK};
-use super::{Number, Reactor, ReadRequest, Turn, WaitingRead, WatchAction, buffer, statistics};
+use super::{Number, Reactor, ReadRequest, Turn, WaitingRead, WatchAction, buffer, keeper, statistics};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics::{
     self, RESPONSE_PACKET_GET_CHILDREN_CACHE_HITS as CACHE_HITS,
@@ -40,6 +40,12 @@ impl Reactor {
             return true;
         };
         let reply_max = self.limits.reply_max(connection, is_last);
+        let discovered = self.keeper.as_ref().and_then(|extensions| {
+            let name = keeper::discovered_name(op, body)
+                .filter(|name| !keeper::is_shadowed(tree, name, &mut self.log, now_ms))?;
+            extensions.discover(name, connection, self.settings.frame_max)
+        });
+        let (dialect, discovered) = (connection.dialect, discovered.as_deref());
         let request = ReadRequest {
             xid,
             op,
@@ -64,7 +70,7 @@ impl Reactor {
         };
         let (zxid_floor, batch) =
             (connection.handshake.zxid_floor(), Some((batch, connection.queue.set_watches_cursor())));
-        let limits = ReadLimits { reply_max, zxid_floor, batch, multi_read: self.multi_read };
+        let limits = ReadLimits { reply_max, zxid_floor, batch, multi_read: self.multi_read, dialect, discovered };
         let (policy, out) = (&self.settings.policy, connection.output.end());
         if !is_last && out.capacity() <= buffer::KEEP {
             out.reserve(PIPELINED_OUTPUT);
@@ -87,7 +93,7 @@ impl Reactor {
             self.actions = actions;
             return false;
         }
-        statistics::count_namespace(&mut self.readings, &request, answer);
+        keeper::count_namespaces(dialect, &mut self.readings, &request, answer);
         if op == OpCode::GET_CHILDREN2 && statistics::is_success(answer) {
             let found = listings.found > found_before;
             self.readings.add(if found { CACHE_HITS } else { CACHE_MISSES }, 1);

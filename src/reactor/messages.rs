@@ -93,7 +93,8 @@ impl Delivery {
         read: &WaitingRead,
         request: &ReadRequest<'_>,
     ) -> bool {
-        let limits = ReadLimits::whole(self.reply_max(undelivered));
+        let WaitingRead { dialect, multi_read, .. } = *read;
+        let limits = ReadLimits { dialect, multi_read, ..ReadLimits::whole(self.reply_max(undelivered)) };
         self.put_read(limits, tree, policy, number, read.since_ms, request)
     }
 

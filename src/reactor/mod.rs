@@ -23,6 +23,7 @@ mod events;
 mod handshake;
 mod identities;
 mod input;
+pub(crate) mod keeper;
 mod large_replies;
 mod lease;
 mod limits;
@@ -200,6 +201,8 @@ pub struct Reactor {
     /// `oversizeRequest.reply`.
     pub(crate) answers_oversize: bool,
     pub(crate) multi_read: MultiReadLimits,
+    /// Set if `keeperExtensions.enabled`.
+    pub(crate) keeper: Option<keeper::Extensions>,
     /// Whether `KeyAuthenticationProvider` is configured.
     pub(crate) has_key_scheme: bool,
     /// `watchCatchUp.skipReceived`.
@@ -237,6 +240,7 @@ impl Reactor {
             set_watches_max: 0,
             answers_oversize: false,
             multi_read: MultiReadLimits::DEFAULT,
+            keeper: None,
             has_key_scheme: false,
             skips_received: true,
             is_scheduled: false,

@@ -41,7 +41,10 @@ impl Connection {
 impl Reactor {
     /// The output to write to the socket. The driver then reports the result with [`Reactor::sent`].
     pub fn output(&mut self, number: Number) -> Option<&mut Buffer> {
-        let output = &mut self.connections.get_mut(number)?.output;
+        let Connection { output, framing, .. } = self.connections.get_mut(number)?;
+        if let Some(framing) = framing {
+            framing.translate_output(output);
+        }
         // The caller needs the shared frames too.
         output.end();
         Some(output)

@@ -6,10 +6,13 @@
 
 use super::auditing::Audited;
 use super::connection::Connection;
+use super::keeper::{self, Dialect};
 use super::set_watches::{Cursor, EVENT_GROWTH};
 use super::work::identity_bytes;
+use super::{MultiReadLimits, ReadRequest};
 use crate::policy::throttle::LargeCharge;
 use crate::state::tree::Tree;
+use crate::telemetry::metrics::Readings;
 use crate::telemetry::talkers::{Place, path_of};
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::{ErrorCode, OpCode};
@@ -30,10 +33,13 @@ const ANY_SIZE: usize = 16 << 20;
 const ESTIMATED_MAX: usize = 1_000;
 
 /// The size of a read's reply without its header, if the tree stays as it is.
-fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], identities: &[Id]) -> usize {
+fn reply_bytes(tree: &Tree, dialect: Dialect, op: OpCode, body: &[u8], identities: &[Id]) -> usize {
     let node = || path_of(op, body).and_then(|path| tree.get(path));
     match op {
+        _ if dialect.is_keeper_read(op) => keeper::reply_bytes(tree, op, body, ESTIMATED_MAX).unwrap_or(ANY_SIZE),
         OpCode::MULTI_READ | OpCode::GET_EPHEMERALS => ANY_SIZE,
+        // Must not be carried, because only the reactor can switch the dialect.
+        OpCode::GET_DATA if keeper::discovered_name(op, body).is_some() && node().is_none() => ANY_SIZE,
         OpCode::GET_DATA => node().map_or(0, |node| node.data_len()),
         OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => match node().map_or(&[][..], |node| node.children()) {
             children if children.len() > ESTIMATED_MAX => ANY_SIZE,
@@ -68,9 +74,17 @@ pub struct WaitingRead {
     pub(super) since_ms: i64,
     /// The estimated size of its reply.
     reply_bytes: usize,
+    pub(super) dialect: Dialect,
+    /// Set when a write carries the read.
+    pub(super) multi_read: MultiReadLimits,
 }
 
 impl WaitingRead {
+    /// Adds the reply to the metrics of its namespace.
+    pub(crate) fn count_namespace(&self, readings: &mut Readings, request: &ReadRequest<'_>, reply: &[u8]) {
+        keeper::count_namespaces(self.dialect, readings, request, reply);
+    }
+
     /// When it was received, ms of the monotonic clock.
     pub fn since_ms(&self) -> i64 {
         self.since_ms
@@ -185,12 +199,12 @@ impl RequestQueue {
     }
 
     /// Removes the reads behind the last write, for the next write to carry.
-    pub(super) fn carry_reads(&mut self) -> Vec<WaitingRead> {
+    pub(super) fn carry_reads(&mut self, multi_read: MultiReadLimits) -> Vec<WaitingRead> {
         let mut reads = Vec::new();
         while let Some(Entry::Read(read)) = self.entries.pop_back_if(|entry| matches!(entry, Entry::Read(_))) {
             self.read_bytes -= QUEUED_BYTES + read.body.len();
             self.carried_bytes += read.reply_bytes;
-            reads.push(read);
+            reads.push(WaitingRead { multi_read, ..read });
         }
         reads.reverse();
         self.carried.extend(reads.iter().map(|read| read.reply_bytes));
@@ -269,8 +283,10 @@ impl Connection {
     ) -> usize {
         let (queue, identities) = (&mut self.queue, self.principal.ids().clone());
         queue.read_bytes += QUEUED_BYTES + body.len();
-        let reply_bytes = reply_bytes(tree, op, body, &identities) + queue.largest_write;
-        let read = WaitingRead { xid, op, body: body.into(), identities, refused, since_ms, reply_bytes };
+        let (dialect, multi_read) = (self.dialect, MultiReadLimits::DEFAULT);
+        let reply_bytes = reply_bytes(tree, dialect, op, body, &identities) + queue.largest_write;
+        let read =
+            WaitingRead { xid, op, body: body.into(), identities, refused, since_ms, reply_bytes, dialect, multi_read };
         queue.entries.push_back(Entry::Read(read));
         reply_bytes
     }

@@ -2,7 +2,10 @@
 //! They are pure functions of the tree at one zxid, so the reactor and the member core, which executes the reads that a
 //! write carries, run the same code.
 
+mod keeper;
+
 use super::catch_up::{Batch, End};
+use super::keeper::Dialect;
 use super::listing::Listings;
 use super::set_watches::{Cursor, is_set_watches};
 use super::watches::{WatchKind, WatcherType};
@@ -13,7 +16,7 @@ use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_length, put_tex
 use crate::wire::proto::acl::{self, Id};
 use crate::wire::proto::records::{
     GetAclResponse, GetDataResponse, MULTI_END, MultiHeader, PathModeRequest, PathRequest, PathWatchRequest,
-    ReplyHeader, WatcherEvent,
+    ReplyHeader, Stat, WatcherEvent,
 };
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{ErrorCode, OpCode};
@@ -136,11 +139,21 @@ pub(super) struct ReadLimits<'a> {
     /// catch up.
     pub batch: Option<(Batch<'a>, &'a mut Option<Box<Cursor>>)>,
     pub multi_read: MultiReadLimits,
+    pub dialect: Dialect,
+    /// For a getData below `/keeper`: the data, which is not in the tree.
+    pub discovered: Option<&'a [u8]>,
 }
 
 impl ReadLimits<'_> {
     pub(super) fn whole(reply_max: usize) -> Self {
-        ReadLimits { reply_max, zxid_floor: i64::MIN, batch: None, multi_read: MultiReadLimits::DEFAULT }
+        ReadLimits {
+            reply_max,
+            zxid_floor: i64::MIN,
+            batch: None,
+            multi_read: MultiReadLimits::DEFAULT,
+            dialect: Dialect::Stock,
+            discovered: None,
+        }
     }
 }
 
@@ -178,6 +191,8 @@ pub(super) fn execute_within(
         verdicts: Verdicts::default(),
         reply_max: limits.reply_max,
         multi_read: limits.multi_read,
+        dialect: limits.dialect,
+        discovered: limits.discovered,
         nodes: Cell::new(0),
     };
     let restored = if is_set_watches { read.set_watches(limits, out, actions) } else { Ok(true) };
@@ -264,6 +279,8 @@ struct Read<'r, 'a> {
     verdicts: Verdicts,
     reply_max: usize,
     multi_read: MultiReadLimits,
+    dialect: Dialect,
+    discovered: Option<&'r [u8]>,
     /// Nodes and ACL entries visited.
     nodes: Cell<usize>,
 }
@@ -374,6 +391,12 @@ impl<'a> Read<'_, 'a> {
 
     fn run(&self, listings: &mut Listings, out: &mut Vec<u8>, actions: &mut Vec<WatchAction>) -> Result<(), Failure> {
         match self.request.op {
+            op if self.dialect.is_keeper_read(op) => keeper::run(self, listings, out, actions),
+            OpCode::GET_DATA if self.discovered.is_some() => {
+                let data_length = self.discovered.map_or(0, <[u8]>::len) as i32;
+                GetDataResponse { data: self.discovered, stat: Stat { data_length, ..Stat::default() } }.encode(out);
+                Ok(())
+            }
             OpCode::PING => Ok(()),
             OpCode::EXISTS => {
                 let PathWatchRequest { path, watch } = self.decode()?;

@@ -32,7 +32,7 @@ pub fn put_write_reply(out: &mut Vec<u8>, xid: i32, zxid: Zxid, op: OpCode, outc
     end_reply(out, frame);
 }
 
-fn put_part(out: &mut Vec<u8>, op: OpCode, part: &Outcome<'_>) {
+pub(super) fn put_part(out: &mut Vec<u8>, op: OpCode, part: &Outcome<'_>) {
     match part {
         Outcome::Failed(code) => {
             MultiHeader { op: -1, done: false, err: code.0 }.encode(out);

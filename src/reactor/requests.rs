@@ -15,7 +15,7 @@ use crate::telemetry::talkers::path_of;
 use crate::telemetry::{audit, metrics};
 use crate::wire::jute::{Decode, Reader};
 use crate::wire::proto::records::RequestHeader;
-use crate::wire::proto::{Class, ErrorCode, OpCode};
+use crate::wire::proto::{Class, ErrorCode, OpCode, keeper};
 
 impl Reactor {
     pub(super) fn dispatch(&mut self, tree: &Tree, number: Number, frame: &Frame<'_>, now_ms: i64, turn: &mut Turn) {
@@ -50,6 +50,9 @@ impl Reactor {
             return self.close_with_error(number, header.xid, 0, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH, turn);
         }
         let xid = if op == OpCode::PING { -2 } else { header.xid };
+        if connection.dialect.lacks(op) {
+            return self.close_with_error(number, xid, -1, ErrorCode::UNIMPLEMENTED, turn);
+        }
         let syncs = self.linearizable.covers(op, body);
         let violates_read_only =
             self.mode.is_read_only() && (op.class() == Some(Class::Write) || op == OpCode::SYNC || syncs);
@@ -70,7 +73,7 @@ impl Reactor {
                 self.execute_queued_reads(tree, number, now_ms, turn);
             }
             (class, None) if is_submitted(class, op, self.settings.ensemble) => {
-                let reads = connection.queue.carry_reads();
+                let reads = connection.queue.carry_reads(self.multi_read);
                 let charge = match self.settings.large.charge(frame.len()) {
                     Ok(charge) => charge,
                     Err(why) => return self.refuse_large(number, why, now_ms, turn),
@@ -80,8 +83,9 @@ impl Reactor {
                 let may_be_logged = self.settings.slow_request_ms > 0 || bytes > SMALL_REPLY;
                 let path = if may_be_logged { path_of(op, body).map(Into::into) } else { None };
                 let identities = connection.principal.ids().clone();
-                let audited = self.settings.audit && audit::is_audited(op);
-                let audited = audited.then(|| Audited::new(session, op, body, identities.clone()));
+                let submitted = connection.dialect.submitted_as(op, body);
+                let audited = self.settings.audit && (audit::is_audited(op) || keeper::is_write(op));
+                let audited = audited.then(|| Audited::new(session, submitted, body, identities.clone()));
                 let (work, is_hidden) = (write_work, false);
                 let write = PendingWrite { op, since_ms: now_ms, charge, prefix, path, audited, work, is_hidden };
                 connection.queue.push_write(write, bytes);
@@ -90,7 +94,7 @@ impl Reactor {
                     self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.queue.len() as i64);
                 }
                 self.talkers.reads_carried(&reads);
-                let what = Wanted::Write { session, xid, op, body: body.into(), identities, reads };
+                let what = Wanted::Write { session, xid, op: submitted, body: body.into(), identities, reads };
                 turn.submissions.push(Submission { connection: self.key(number), what });
             }
             (Some(_), None) if syncs && !connection.is_disconnected => {

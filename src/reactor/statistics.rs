@@ -10,7 +10,7 @@ use crate::wire::proto::{Class, OpCode};
 use std::net::SocketAddr;
 
 /// Bytes of a reply frame in front of its record: length, xid, zxid and error.
-const HEADER: usize = 20;
+pub(super) const HEADER: usize = 20;
 /// Bytes of an encoded `Stat`. Apache ZooKeeper adds them to every read of a namespace
 /// (`DataTree.STAT_OVERHEAD_BYTES`).
 const STAT: usize = 68;
@@ -103,7 +103,7 @@ impl Reactor {
 }
 
 /// Splits `output` into its frames.
-fn frames(mut output: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn frames(mut output: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = output.split_first_chunk::<4>()?;
         let whole = 4 + u32::from_be_bytes(*length) as usize;
@@ -146,16 +146,18 @@ pub(super) fn count_read_output(
 pub(super) fn count_operation(readings: &mut Readings, op: OpCode) {
     let counter = match op {
         OpCode::ADD_WATCH => metrics::OP_COUNT_ADD_WATCH,
-        OpCode::CHECK => metrics::OP_COUNT_CHECK,
+        OpCode::CHECK | OpCode::CHECK_NOT_EXISTS | OpCode::CHECK_STAT => metrics::OP_COUNT_CHECK,
         OpCode::CHECK_WATCHES => metrics::OP_COUNT_CHECK_WATCHES,
         OpCode::CLOSE_SESSION => metrics::OP_COUNT_CLOSE_SESSION,
         OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => metrics::OP_COUNT_CREATE,
+        OpCode::CREATE_IF_NOT_EXISTS => metrics::OP_COUNT_CREATE,
         OpCode::CREATE_SESSION => metrics::OP_COUNT_CREATE_SESSION,
-        OpCode::DELETE => metrics::OP_COUNT_DELETE,
+        OpCode::DELETE | OpCode::REMOVE_RECURSIVE | OpCode::TRY_REMOVE => metrics::OP_COUNT_DELETE,
         OpCode::EXISTS => metrics::OP_COUNT_EXISTS,
         OpCode::GET_ACL => metrics::OP_COUNT_GET_ACL,
         OpCode::GET_ALL_CHILDREN_NUMBER => metrics::OP_COUNT_GET_ALL_CHILDREN_NUMBER,
         OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => metrics::OP_COUNT_GET_CHILDREN,
+        OpCode::FILTERED_LIST | OpCode::LIST_WITH_DATA | OpCode::LIST_RECURSIVE => metrics::OP_COUNT_GET_CHILDREN,
         OpCode::GET_DATA => metrics::OP_COUNT_GET_DATA,
         OpCode::GET_EPHEMERALS => metrics::OP_COUNT_GET_EPHEMERALS,
         OpCode::MULTI => metrics::OP_COUNT_MULTI,
@@ -249,7 +251,7 @@ pub fn count_namespace(readings: &mut Readings, request: &ReadRequest<'_>, reply
     count_path(readings, path, bytes);
 }
 
-fn count_path(readings: &mut Readings, path: &[u8], bytes: usize) {
+pub(super) fn count_path(readings: &mut Readings, path: &[u8], bytes: usize) {
     let [b'/', names @ ..] = path else { return };
     let name = &names[..names.iter().position(|byte| *byte == b'/').unwrap_or(names.len())];
     if !name.is_empty() {

@@ -6,6 +6,7 @@ use super::watches::Watches;
 use crate::wire::jute::{Decode, DecodeError, Reader};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Id;
+use crate::wire::proto::keeper::{REMOVED_BYTES_MAX, REMOVED_NODES_MAX, STAT_BYTES};
 use crate::wire::proto::records::MultiHeader;
 
 /// The work after which the next request waits for another iteration. An iteration holds the tree's read lock.
@@ -26,6 +27,8 @@ pub(super) const REQUEST_WORK: usize = 128;
 pub(super) const NODE_WORK: usize = 64;
 /// Adding or removing a watch.
 pub(super) const WATCH_WORK: usize = 512;
+/// Finding and deleting one descendant in a removeRecursive.
+const REMOVAL_WORK: usize = 2 << 10;
 /// A byte of a write that is not node data: paths and ACLs are decoded, validated and hashed several times.
 const STRUCTURE_WORK: usize = 32;
 /// This many bytes are not charged: the path and ACL of an ordinary write, which `globalOutstandingLimit` bounds.
@@ -115,13 +118,15 @@ pub(super) fn of_write(op: OpCode, body: &[u8], identities: &[Id], watches: &Wat
         data: 0,
         expansion: 0,
         events: 0,
+        descendants: 0,
     };
     // Bytes that cannot be decoded are charged at `STRUCTURE_WORK`.
     let _ = estimate.request(op, &mut Reader::unlimited(body));
     let structure = (body.len() - estimate.data).saturating_add(estimate.expansion).saturating_sub(STRUCTURE_FREE);
     // A follower sends the identities to the leader with each write.
     let copied = estimate.data + estimate.auth_bytes;
-    structure.saturating_mul(STRUCTURE_WORK).saturating_add(copied).saturating_add(estimate.events)
+    let removals = if estimate.descendants > 0 { REMOVED_BYTES_MAX + estimate.descendants * REMOVAL_WORK } else { 0 };
+    structure.saturating_mul(STRUCTURE_WORK).saturating_add(copied + removals).saturating_add(estimate.events)
 }
 
 struct Estimate<'a> {
@@ -131,6 +136,8 @@ struct Estimate<'a> {
     data: usize,
     expansion: usize,
     events: usize,
+    /// The most that the removeRecursive operations may delete. Only the leader knows how many there are.
+    descendants: usize,
 }
 
 impl Estimate<'_> {
@@ -147,12 +154,22 @@ impl Estimate<'_> {
     }
 
     fn operation(&mut self, op: OpCode, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let creates = matches!(op, OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL);
+        let creates = matches!(
+            op,
+            OpCode::CREATE
+                | OpCode::CREATE2
+                | OpCode::CREATE_CONTAINER
+                | OpCode::CREATE_TTL
+                | OpCode::CREATE_IF_NOT_EXISTS
+        );
         let path = reader.buffer()?.unwrap_or_default();
+        let limit = if op == OpCode::REMOVE_RECURSIVE { reader.clone().int()?.cast_unsigned() as usize } else { 0 };
+        let descendants = limit.saturating_sub(1).min(REMOVED_NODES_MAX - self.descendants);
+        self.descendants += descendants;
         if let Some(watches) = self.watches
             && let Ok(path) = std::str::from_utf8(path)
         {
-            self.events += watches.audience(path) * (NODE_WORK + path.len());
+            self.events += (1 + descendants) * watches.audience(path) * (NODE_WORK + path.len());
         }
         if creates || op == OpCode::SET_DATA {
             self.data += reader.buffer()?.map_or(0, <[u8]>::len);
@@ -163,7 +180,12 @@ impl Estimate<'_> {
                 self.expansion += if scheme == Some(b"auth") { self.auth_bytes } else { 0 };
             }
         }
-        // Flags or version, and the TTL.
-        reader.take(if op == OpCode::CREATE_TTL { 12 } else { 4 }).map(drop)
+        // The flags, the version or the limit, and what follows it.
+        let rest = match op {
+            OpCode::CREATE_TTL => 8,
+            OpCode::CHECK_STAT => STAT_BYTES,
+            _ => 0,
+        };
+        reader.take(4 + rest).map(drop)
     }
 }

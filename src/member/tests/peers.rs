@@ -68,7 +68,7 @@ impl World {
     pub fn extended_follower() -> World {
         let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
         world.connect_to_leader();
-        let info = extension::announce(Packet::bare(kind::LEADERINFO, z(0)).encode(), || true);
+        let info = extension::announce(Packet::bare(kind::LEADERINFO, z(0)).encode(), || Some(Extension::default()));
         let packets = Vec::from_iter(Packet::decode(&mut info.into(), 0).unwrap());
         world.input(Input::Packets { link: world.leader_link(), packets });
         world.leader_sends(kind::DIFF, Zxid::ZERO, &[]);

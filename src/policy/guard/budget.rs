@@ -5,6 +5,7 @@
 
 use crate::wire::jute::{Decode, DecodeError, Reader};
 use crate::wire::proto::OpCode;
+use crate::wire::proto::keeper::CheckStatRequest;
 use crate::wire::proto::records::{CreateRequest, CreateTtlRequest, MultiHeader, PathVersionRequest, SetDataRequest};
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -130,6 +131,7 @@ pub fn grows(op: OpCode, body: &[u8], field_max: usize) -> bool {
         | OpCode::CREATE2
         | OpCode::CREATE_CONTAINER
         | OpCode::CREATE_TTL
+        | OpCode::CREATE_IF_NOT_EXISTS
         | OpCode::SET_DATA
         | OpCode::SET_ACL
         | OpCode::RECONFIG => true,
@@ -146,7 +148,7 @@ fn multi_grows(body: &mut Reader<'_>) -> Result<bool, DecodeError> {
             return Ok(false);
         }
         match OpCode(header.op) {
-            OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER => {
+            OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_IF_NOT_EXISTS => {
                 CreateRequest::decode(body)?;
                 return Ok(true);
             }
@@ -158,6 +160,7 @@ fn multi_grows(body: &mut Reader<'_>) -> Result<bool, DecodeError> {
                 SetDataRequest::decode(body)?;
                 return Ok(true);
             }
+            OpCode::CHECK_STAT => drop(CheckStatRequest::decode(body)?),
             _ => drop(PathVersionRequest::decode(body)?),
         }
     }

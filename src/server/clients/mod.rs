@@ -73,6 +73,9 @@ impl Ports {
             }),
             reads_trace_mask: config.four_letter_word_allowed("stmk"),
             answers_oversize: config.oversize_request_reply(),
+            keeper: config.keeper_extensions_enabled().then(|| crate::reactor::keeper::Extensions {
+                availability_zone: config.keeper_extensions_availability_zone(),
+            }),
             skips_received: config.watch_catch_up_skip_received(),
             multi_read: MultiReadLimits::new(
                 config.multi_read_max_ops().into(),

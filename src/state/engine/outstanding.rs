@@ -91,6 +91,11 @@ impl Outstanding {
         })
     }
 
+    /// The paths that have a change in flight, in no order.
+    pub(super) fn paths(&self) -> impl ExactSizeIterator<Item = &str> {
+        self.by_path.keys().map(|path| &**path)
+    }
+
     pub(super) fn changes(&self, path: &str) -> bool {
         self.by_path.get(path).is_some_and(|record| Some(record.zxid) > self.applied)
     }

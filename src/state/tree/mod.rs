@@ -20,6 +20,7 @@ pub use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
 pub use acl::{AclId, AclList};
 pub use apply::Outcome;
 pub use change::{Audience, Change, ChangeKind};
+pub(crate) use node::client_stat;
 pub use node::{Node, NodeId, Owner, OwnerRules};
 pub use quota::{Exceeded, Quota};
 pub(crate) use recent_changes::PastChange;

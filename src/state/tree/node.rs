@@ -55,7 +55,7 @@ impl OwnerRules {
 }
 
 /// Converts a stored stat to the stat that clients see (`DataNode.copyStat`).
-pub(super) fn client_stat(stat: &StatPersisted, rules: OwnerRules, data_length: usize, num_children: usize) -> Stat {
+pub(crate) fn client_stat(stat: &StatPersisted, rules: OwnerRules, data_length: usize, num_children: usize) -> Stat {
     let num_children = num_children as i32;
     Stat {
         czxid: stat.czxid,

@@ -3,6 +3,7 @@
 //!
 //! Reactors create the events and the server writes them. Must not do I/O or depend on any layer but `wire`.
 
+pub(crate) mod keeper;
 mod request;
 
 pub use request::{Request, events, is_audited};

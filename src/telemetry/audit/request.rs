@@ -102,7 +102,7 @@ fn decode_events(
 }
 
 impl Request<'_> {
-    fn event(&self, operation: Operation, result: Result) -> Event {
+    pub(super) fn event(&self, operation: Operation, result: Result) -> Event {
         Event {
             session: Some(self.session),
             user: self.user.map(Into::into),

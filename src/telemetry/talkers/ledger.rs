@@ -76,7 +76,7 @@ pub struct Ledger {
 }
 
 /// The number of operation counters. Opcodes are sparse, so `slot` maps them to a dense range.
-const SLOTS: usize = 36;
+const SLOTS: usize = 44;
 
 /// Returns the index of an operation's counter. Unknown opcodes share the last one.
 fn slot(op: OpCode) -> usize {
@@ -87,6 +87,7 @@ fn slot(op: OpCode) -> usize {
         -11 => 32,
         -1 => 33,
         20_001 => 34,
+        code @ 500..=507 => code as usize - 500 + 35,
         _ => SLOTS - 1,
     }
 }

@@ -1,6 +1,6 @@
 //! Extracts the path from an encoded request, and reduces it to the prefix under which the request is counted.
 
-use crate::wire::proto::OpCode;
+use crate::wire::proto::{OpCode, keeper};
 
 /// Returns the path of an encoded request, or of the first operation of a multi. Returns `None` if the request has no
 /// path or is malformed.
@@ -31,7 +31,8 @@ pub fn path_bytes(op: OpCode, body: &[u8]) -> Option<&[u8]> {
         | OpCode::CHECK_WATCHES
         | OpCode::REMOVE_WATCHES => 0,
         // Skip the `MultiHeader`: type, done and err.
-        OpCode::MULTI | OpCode::MULTI_READ => 9,
+        OpCode::MULTI | OpCode::MULTI_READ | keeper::MULTI => 9,
+        _ if keeper::is_read(op) || keeper::is_write(op) => 0,
         _ => return None,
     };
     let (length, rest) = body.get(at..)?.split_first_chunk::<4>()?;

@@ -4,6 +4,7 @@
 
 pub mod acl;
 mod error;
+pub(crate) mod keeper;
 mod opcode;
 pub mod owner;
 pub mod path;

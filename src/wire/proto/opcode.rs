@@ -81,6 +81,15 @@ opcodes! {
     SET_WATCHES2 = 105, "setWatches2", "STW2", Read;
     ADD_WATCH = 106, "addWatch", "ADDW", Read;
     WHO_AM_I = 107, "whoAmI", "HOMI", Read;
+    // ClickHouse Keeper's extensions. Only a connection that was offered them may send them.
+    FILTERED_LIST = 500, "filteredList", "FLST", Read;
+    CHECK_NOT_EXISTS = 501, "checkNotExists", "CHNE", Write;
+    CREATE_IF_NOT_EXISTS = 502, "createIfNotExists", "CRNE", Write;
+    REMOVE_RECURSIVE = 503, "removeRecursive", "REMR", Write;
+    CHECK_STAT = 504, "checkStat", "CHST", Write;
+    TRY_REMOVE = 505, "tryRemove", "TREM", Write;
+    LIST_WITH_DATA = 506, "listWithData", "LSTD", Read;
+    LIST_RECURSIVE = 507, "listRecursive", "LSTR", Read;
     // An Oxkeeper extension: returns the raw ephemeralOwner, which `Stat` hides for containers and TTL nodes. A Java
     // server closes the session of a client that sends it.
     GET_OWNER = 20_001, "getOwner", "GOWN", Read;

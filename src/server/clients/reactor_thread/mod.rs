@@ -71,6 +71,7 @@ pub struct ReactorShared {
     pub reads_trace_mask: bool,
     /// `oversizeRequest.reply`.
     pub answers_oversize: bool,
+    pub keeper: Option<crate::reactor::keeper::Extensions>,
     pub multi_read: crate::reactor::MultiReadLimits,
     /// `watchCatchUp.skipReceived`.
     pub skips_received: bool,
@@ -193,6 +194,7 @@ pub fn run(
     reactor.reads_trace_mask = shared.reads_trace_mask;
     reactor.linearizable = shared.linearizable.clone();
     reactor.answers_oversize = shared.answers_oversize;
+    reactor.keeper = shared.keeper.clone();
     (reactor.multi_read, reactor.has_key_scheme) = (shared.multi_read, shared.has_key_scheme);
     reactor.skips_received = shared.skips_received;
     let sockets = RefCell::new(Sockets::new(id, shared.driver.clone(), reactor));

@@ -9,7 +9,7 @@ use crate::wire::jute::{Buffer, Decode, List, Reader, Text};
 use crate::wire::proto::acl::{self, AclEntry};
 use crate::wire::proto::records::{CreateRequest, CreateTtlRequest};
 use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn};
-use crate::wire::proto::{ErrorCode, OpCode, path};
+use crate::wire::proto::{ErrorCode, OpCode, keeper, path};
 use std::borrow::Cow;
 
 /// A create of any kind, decoded.
@@ -56,7 +56,7 @@ pub(crate) fn makes_ephemerals(op: OpCode, body: &[u8], field_max: usize) -> boo
         OpCode::CREATE | OpCode::CREATE2 => CreateRequest::decode(&mut reader)
             .is_ok_and(|create| Mode::from_flag(create.flags).is_some_and(|mode| mode.ephemeral)),
         OpCode::MULTI => super::multi::makes_ephemerals(&mut reader),
-        _ => false,
+        _ => keeper::is_write(op) && super::keeper::makes_ephemerals(op, body),
     }
 }
 

@@ -73,7 +73,7 @@ impl Engine {
 }
 
 /// No syntax check beyond this: a malformed path simply does not exist.
-fn deletable(full: &str) -> Result<(&str, &str), Refusal> {
+pub(super) fn deletable(full: &str) -> Result<(&str, &str), Refusal> {
     let special = matches!(full, "/" | path::ZOOKEEPER | path::QUOTA | path::CONFIG) || is_fatal_to_delete(full);
     path::split(full).filter(|_| !special && !full.contains('\0')).ok_or(ErrorCode::BAD_ARGUMENTS)
 }

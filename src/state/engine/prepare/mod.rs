@@ -5,6 +5,7 @@
 mod create;
 mod delete;
 mod fatal_to_java;
+mod keeper;
 mod multi;
 mod reconfig;
 mod session;
@@ -20,6 +21,7 @@ use crate::security::auth::Verdicts;
 use crate::state::tree::{Exceeded, Tree, digest};
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader};
 use crate::wire::proto::acl::Id;
+use crate::wire::proto::keeper::{is_write as is_keeper_write, logged_as};
 use crate::wire::proto::records::{
     PathRequest, PathVersionRequest, ReconfigRequest, SetAclRequest, SetDataRequest, StatPersisted,
 };
@@ -134,7 +136,7 @@ impl Engine {
             time_ms: request.time_ms,
             op: op.0,
         };
-        header(request.op).encode(out);
+        header(logged_as(request.op)).encode(out);
         let body_at = out.len();
         let digest_before = self.digest;
         let validated = match self.validate(&at, out) {
@@ -205,6 +207,7 @@ impl Engine {
                 let reconfig: ReconfigRequest<'_> = request.decode()?;
                 self.reconfig(at, &reconfig, out)
             }
+            op if is_keeper_write(op) => self.keeper_request(at, out),
             op => unreachable!("{op} is not a write, the opcode table says so"),
         })
     }

@@ -11,7 +11,7 @@ use crate::wire::proto::records::{
 use crate::wire::proto::txn::Txn;
 use crate::wire::proto::{ErrorCode, OpCode};
 
-enum Part<'a> {
+pub(super) enum Part<'a> {
     Create(Create<'a>),
     Delete(PathVersionRequest<'a>),
     SetData(SetDataRequest<'a>),
@@ -84,31 +84,40 @@ impl Engine {
         Ok(())
     }
 
-    fn part(&mut self, at: &TxnContext<'_>, part: &Part<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
-        part.op().0.encode(out);
-        let length_at = out.len();
-        out.extend_from_slice(&[0; 4]);
-        match part {
+    pub(super) fn part(&mut self, at: &TxnContext<'_>, part: &Part<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
+        put_record(part.op(), out, |out| match part {
             Part::Create(create) => self.create(at, create, out),
             Part::Delete(delete) => self.delete(at, delete, out),
             Part::SetData(set) => self.set_data(at, set, out),
             Part::Check(check) => self.check(at, check, out),
             Part::Read(_) => Err(ErrorCode::MARSHALLING_ERROR),
-        }?;
-        let length = (out.len() - length_at - 4) as u32;
-        out[length_at..length_at + 4].copy_from_slice(&length.to_be_bytes());
-        Ok(())
+        })
     }
 }
 
-fn put_error(out: &mut Vec<u8>, error: ErrorCode) {
+/// Appends one record of a multi transaction. After an error, the caller truncates `out`.
+pub(super) fn put_record(
+    op: OpCode,
+    out: &mut Vec<u8>,
+    put_body: impl FnOnce(&mut Vec<u8>) -> Result<(), Refusal>,
+) -> Result<(), Refusal> {
+    op.0.encode(out);
+    let length_at = out.len();
+    out.extend_from_slice(&[0; 4]);
+    put_body(out)?;
+    let length = (out.len() - length_at - 4) as u32;
+    out[length_at..length_at + 4].copy_from_slice(&length.to_be_bytes());
+    Ok(())
+}
+
+pub(super) fn put_error(out: &mut Vec<u8>, error: ErrorCode) {
     OpCode::ERROR.0.encode(out);
     put_length(out, 4);
     Txn::Error { err: error.0 }.encode(OpCode::ERROR, out);
 }
 
 /// Why a multi cannot be decoded. On a null ACL, Java throws before it has assigned a zxid.
-enum InvalidMulti {
+pub(super) enum InvalidMulti {
     Malformed,
     NullAcl,
 }
@@ -126,17 +135,7 @@ fn decode<'a>(reader: &mut Reader<'a>) -> Result<Vec<Part<'a>>, InvalidMulti> {
         if header.done {
             break;
         }
-        let part = match OpCode(header.op) {
-            op @ (OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER) => {
-                Part::Create(retyped(op, CreateRequest::decode(reader)?)?)
-            }
-            OpCode::CREATE_TTL => Part::Create(retyped_ttl(CreateTtlRequest::decode(reader)?)?),
-            OpCode::DELETE => Part::Delete(Decode::decode(reader)?),
-            OpCode::SET_DATA => Part::SetData(Decode::decode(reader)?),
-            OpCode::CHECK => Part::Check(Decode::decode(reader)?),
-            OpCode::GET_DATA | OpCode::GET_CHILDREN => Part::Read(Decode::decode(reader)?),
-            op => return Err(DecodeError::Type(op.0).into()),
-        };
+        let part = decode_part(OpCode(header.op), reader)?;
         // A multi cannot mix reads and writes. Decoding stops at the first mismatch (`setOrCheckOpKind`).
         let reads = |part: &Part<'_>| matches!(part, Part::Read(_));
         if parts.first().is_some_and(|first| reads(first) != reads(&part)) {
@@ -145,6 +144,20 @@ fn decode<'a>(reader: &mut Reader<'a>) -> Result<Vec<Part<'a>>, InvalidMulti> {
         parts.push(part);
     }
     Ok(parts)
+}
+
+pub(super) fn decode_part<'a>(op: OpCode, reader: &mut Reader<'a>) -> Result<Part<'a>, InvalidMulti> {
+    Ok(match op {
+        OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER => {
+            Part::Create(retyped(op, CreateRequest::decode(reader)?)?)
+        }
+        OpCode::CREATE_TTL => Part::Create(retyped_ttl(CreateTtlRequest::decode(reader)?)?),
+        OpCode::DELETE => Part::Delete(Decode::decode(reader)?),
+        OpCode::SET_DATA => Part::SetData(Decode::decode(reader)?),
+        OpCode::CHECK => Part::Check(Decode::decode(reader)?),
+        OpCode::GET_DATA | OpCode::GET_CHILDREN => Part::Read(Decode::decode(reader)?),
+        _ => return Err(DecodeError::Type(op.0).into()),
+    })
 }
 
 /// Inside a multi the flags choose the kind: a container flag makes a container of any create.

@@ -75,7 +75,11 @@ impl Engine {
 impl Engine {
     /// Looks up a node. The path is validated only on a miss, because an existing node has a valid path. The exception
     /// is the empty path, which would find the root.
-    fn existing<'p>(&self, at: &TxnContext<'_>, path: Option<&'p str>) -> Result<(&'p str, NodeView), Refusal> {
+    pub(super) fn existing<'p>(
+        &self,
+        at: &TxnContext<'_>,
+        path: Option<&'p str>,
+    ) -> Result<(&'p str, NodeView), Refusal> {
         let full = path.filter(|full| !full.is_empty()).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         match self.node(at, full) {
             Ok(node) => Ok((full, node)),

@@ -1,11 +1,11 @@
 //! The client's last address and watch receipts, which outlive a session's connection. Reactors write them, and the
-//! core reads them. Expiry must not depend on them.
+//! core reads them. Expiry must not depend on them. Also records whether the connection was offered Keeper's writes.
 
-use super::SessionTable;
+use super::{ConnectionKey, SessionTable};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::session::SessionId;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, Ordering::Relaxed};
 
 /// No field is ordered with another access.
 #[derive(Debug, Default)]
@@ -18,9 +18,26 @@ pub(crate) struct ClientRecord {
     received: AtomicI64,
     /// The highest such zxid that has been passed on to other members. Only the core uses it.
     shared: AtomicI64,
+    /// Whether the leader prepares Keeper's writes, and whether the connection was told so. The core accesses both only
+    /// before it answers the handshake, or while the reactors are paused.
+    allows_keeper_writes: AtomicBool,
+    was_offered_keeper_writes: AtomicBool,
 }
 
 impl ClientRecord {
+    /// The session has a new connection.
+    pub fn reset_keeper_writes(&self, is_allowed: bool) {
+        self.allows_keeper_writes.store(is_allowed, Relaxed);
+        self.was_offered_keeper_writes.store(false, Relaxed);
+    }
+
+    /// Returns whether the connection may be offered Keeper's writes, and records the offer.
+    pub fn offer_keeper_writes(&self) -> bool {
+        let is_allowed = self.allows_keeper_writes.load(Relaxed);
+        self.was_offered_keeper_writes.fetch_or(is_allowed, Relaxed);
+        is_allowed
+    }
+
     pub fn confirm(&self, zxid: Zxid) {
         self.received.fetch_max(zxid.0, Relaxed);
     }
@@ -60,6 +77,20 @@ pub(crate) struct LastSeen {
 }
 
 impl SessionTable {
+    /// Records whether a new leader prepares Keeper's writes. If not, returns the connections that were offered them.
+    pub(crate) fn allow_keeper_writes(&self, is_allowed: bool) -> Vec<(SessionId, ConnectionKey)> {
+        let mut revoked = Vec::new();
+        for (id, connection) in self.recently_connected.iter().filter_map(|id| Some((*id, self.connection(*id)?))) {
+            let client = &self.sessions[&id].touch.client;
+            client.allows_keeper_writes.store(is_allowed, Relaxed);
+            if !is_allowed && client.was_offered_keeper_writes.load(Relaxed) {
+                revoked.push((id, connection));
+            }
+        }
+        revoked.sort_unstable();
+        revoked
+    }
+
     /// `me` is the owner that stands for this server.
     pub(crate) fn last_seen(&self, id: SessionId, me: u64) -> Option<LastSeen> {
         let session = self.sessions.get(&id)?;

@@ -1,0 +1,78 @@
+//! The body of the fuzz target `keeper`: one connection in Keeper's dialect, through a reactor, an engine and a tree.
+
+use super::{Extensions, put_reply};
+use crate::reactor::{Delivery, Item, Reactor, ReadRequest, Turn, Wanted, put_write_reply};
+use crate::state::engine::{Engine, Prepared, Request};
+use crate::state::tree::{Outcome, Tree};
+use crate::wire::proto::txn::{Txn, TxnRecord};
+use crate::wire::proto::{ErrorCode, OpCode, keeper};
+
+/// Sends each piece to a new connection, and returns its output. All writes of a piece are prepared before the first is
+/// applied, so they see each other as outstanding changes.
+pub fn run(mut reactor: Reactor, mut engine: Engine, tree: &mut Tree, pieces: &[&[u8]]) -> Vec<u8> {
+    reactor.keeper = Some(Extensions::default());
+    reactor.answers_oversize = true;
+    let (number, settings) = (reactor.open(([127, 0, 0, 1], 1).into(), 0), reactor.settings.clone());
+    let (field_max, mut turn, mut sent) = (settings.field_max, Turn::default(), Vec::new());
+    for piece in pieces {
+        reactor.receive(tree, number, piece, 0, 0, &mut turn);
+        while !turn.submissions.is_empty() {
+            let (mut delivery, mut prepared) = (Delivery::default(), Vec::new());
+            for submission in &turn.submissions {
+                match submission.what {
+                    Wanted::NewSession { timeout_ms } => {
+                        let session = engine.sessions.next_id();
+                        let touch = engine.sessions.track(session, timeout_ms, 0);
+                        touch.client.reset_keeper_writes(true);
+                        delivery.items.push(Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
+                    }
+                    Wanted::Resume { .. } => delivery.items.push(Item::SessionRefused { number }),
+                    Wanted::Write { session, xid, op, ref body, ref identities, ref reads } => {
+                        let request = Request { session, xid, op, body, identities, time_ms: 1, field_max };
+                        let mut record = Vec::new();
+                        if engine.prepare(tree, &request, &mut record) == Prepared::Undecodable {
+                            engine.refuse(&request, ErrorCode::MARSHALLING_ERROR, &mut record);
+                        }
+                        prepared.push((request, reads, record));
+                    }
+                }
+            }
+            for (write, reads, record) in prepared {
+                for read in reads {
+                    let Request { session, identities, .. } = write;
+                    let (xid, op, body, refused) = (read.xid, read.op, &*read.body, read.refused);
+                    let request = ReadRequest { xid, op, body, session, identities, field_max, refused };
+                    delivery.read_ahead_behind(0, tree, &settings.policy, number, read, &request);
+                }
+                let reply = apply(tree, &write, &record, &mut delivery);
+                engine.applied(tree.zxid());
+                delivery.written(number, &reply, write.xid, tree.zxid(), write.op == OpCode::CLOSE_SESSION);
+            }
+            turn.submissions.clear();
+            reactor.deliver(tree, [delivery], 0, 0, &mut turn);
+        }
+        // A socket may accept only a part of the output.
+        let output = reactor.output(number).expect("it is never removed").waiting();
+        let count = output.len() / 2;
+        sent.extend_from_slice(&output[..count]);
+        reactor.sent(number, count, || 0);
+    }
+    [&sent, reactor.output(number).expect("it is never removed").waiting()].concat()
+}
+
+fn apply(tree: &mut Tree, request: &Request<'_>, encoded: &[u8], delivery: &mut Delivery) -> Vec<u8> {
+    let record = TxnRecord::decode(encoded).expect("the engine has encoded it");
+    let (mut changes, mut reply) = (Vec::new(), Vec::new());
+    let outcome = tree.apply(&record.header, &record.txn, Some(&mut changes));
+    assert!(record.digest.is_none_or(|digest| digest.tree_digest as u64 == tree.digest()), "D11: {record:?}");
+    if let (Txn::Multi(parts), Outcome::Multi(results)) = (&record.txn, &outcome) {
+        let has_failed = results.iter().any(|(_, result)| matches!(result, Outcome::Failed(_)));
+        assert_eq!(has_failed, parts.iter().any(|(op, _)| *op == OpCode::ERROR), "ATOMIC: {record:?}");
+    }
+    delivery.items.extend(changes.into_iter().map(|change| Item::Change(change.into())));
+    match keeper::is_write(request.op) {
+        true => put_reply(&mut reply, (request.op, request.body), &record, &outcome, true),
+        false => put_write_reply(&mut reply, request.xid, tree.zxid(), request.op, &outcome),
+    }
+    reply
+}

@@ -1,0 +1,184 @@
+//! The reads of ClickHouse Keeper: filtered and recursive lists, and its dialect of multiRead. There, an operation may set
+//! a watch, and one that fails keeps its opcode and has no record.
+
+use super::{Failure, Listings, Read, WatchAction, WatchKind};
+use crate::state::tree::{Node, Owner};
+use crate::wire::jute::{Encode, Reader, put_length, put_text};
+use crate::wire::proto::keeper::{ListRequest, Operation, RecursiveRequest, STAT_BYTES, operations};
+use crate::wire::proto::records::{MULTI_END, MultiHeader, PathWatchRequest};
+use crate::wire::proto::{ErrorCode, OpCode, acl};
+use std::collections::VecDeque;
+
+/// The most znodes that the recursive lists of one request visit, and the most bytes that they return.
+const RECURSIVE_NODES_MAX: usize = 100_000;
+const RECURSIVE_BYTES_MAX: usize = 8 << 20;
+/// A multiRead starts no further operation once its filters have skipped this many children. Those are not in the reply,
+/// so its size does not bound the work.
+const SKIPPED_MAX: usize = 1_000_000;
+/// Exceeding a limit fails the whole request. No operation has this error for another reason.
+const OVER_LIMIT: ErrorCode = ErrorCode::BAD_ARGUMENTS;
+
+/// The reply that is being built.
+struct Reply<'r, 'a> {
+    read: &'r Read<'r, 'a>,
+    listings: &'r mut Listings,
+    out: &'r mut Vec<u8>,
+    actions: &'r mut Vec<WatchAction>,
+    start: usize,
+    recursive_nodes: usize,
+    recursive_bytes: usize,
+    skipped: usize,
+}
+
+pub(super) fn run(
+    read: &Read<'_, '_>,
+    listings: &mut Listings,
+    out: &mut Vec<u8>,
+    actions: &mut Vec<WatchAction>,
+) -> Result<(), Failure> {
+    let (op, start) = (read.request.op, out.len());
+    let mut reply = Reply { read, listings, out, actions, start, recursive_nodes: 0, recursive_bytes: 0, skipped: 0 };
+    for (index, part) in operations(op, read.request.body).enumerate() {
+        let part = part?;
+        if op != OpCode::MULTI_READ {
+            return reply.operation(part);
+        }
+        if index >= read.multi_read.ops_max || reply.skipped > SKIPPED_MAX {
+            return Err(OVER_LIMIT.into());
+        }
+        read.visit(1);
+        let (header, header_at) = (MultiHeader { op: part.op.0, done: false, err: 0 }, reply.out.len());
+        header.encode(reply.out);
+        match reply.operation(part) {
+            Err(Failure::Code(code)) if code != OVER_LIMIT => {
+                reply.out.truncate(header_at);
+                MultiHeader { err: code.0, ..header }.encode(reply.out);
+            }
+            result => result?,
+        }
+        reply.may_add(0)?;
+    }
+    MULTI_END.encode(out);
+    Ok(())
+}
+
+impl Reply<'_, '_> {
+    fn may_add(&self, bytes: usize) -> Result<(), Failure> {
+        let total = self.out.len() - self.start + bytes;
+        // Like getChildren, a filteredList by itself has no limit.
+        if total > self.read.multi_read.bytes_max && self.read.request.op != OpCode::FILTERED_LIST {
+            return Err(OVER_LIMIT.into());
+        }
+        self.read.part_fits(total)
+    }
+
+    fn operation(&mut self, part: Operation<'_>) -> Result<(), Failure> {
+        match part.op {
+            OpCode::EXISTS | OpCode::GET_DATA => self.get(part.op, &part.decode()?),
+            OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::FILTERED_LIST | OpCode::LIST_WITH_DATA => {
+                self.list(part.op, &ListRequest::decode(part.op, &mut Reader::unlimited(part.record))?)
+            }
+            OpCode::LIST_RECURSIVE => self.list_recursive(&part.decode()?),
+            _ => Err(Failure::Decode),
+        }
+    }
+
+    fn get(&mut self, op: OpCode, request: &PathWatchRequest<'_>) -> Result<(), Failure> {
+        let (read, path) = (self.read, request.path.as_deref().unwrap_or_default());
+        let found = read.readable(path);
+        let awaits_creation = op == OpCode::EXISTS && matches!(found, Err(Failure::Code(ErrorCode::NO_NODE)));
+        if request.watch && (found.is_ok() || awaits_creation) {
+            self.actions.push(WatchAction::Add(path.into(), WatchKind::Data));
+        }
+        let (_, node) = found?;
+        if op == OpCode::GET_DATA {
+            self.may_add(node.data_len())?;
+            read.put_data(node, self.out);
+        } else {
+            read.tree.stat(node).encode(self.out);
+        }
+        Ok(())
+    }
+
+    fn list(&mut self, op: OpCode, request: &ListRequest<'_>) -> Result<(), Failure> {
+        let (read, tree, path) = (self.read, self.read.tree, request.path.as_deref().unwrap_or_default());
+        let (id, parent) = read.readable(path)?;
+        let mut children: Vec<&Node> = Vec::new();
+        if request.ephemeral.is_none() && !request.with_stats && !request.with_data {
+            read.put_children(id, self.listings, self.out)?;
+        } else {
+            read.visit(parent.children().len());
+            self.skipped += parent.children().len();
+            let mut bytes = 0;
+            for child in parent.children().iter().map(|child| tree.node(*child)) {
+                // The filter too reveals a part of the child's stat.
+                read.permit(child, acl::READ)?;
+                if request.ephemeral.is_none_or(|wanted| wanted == matches!(tree.owner(child), Owner::Session(_))) {
+                    bytes += 4 + child.name().len() + usize::from(request.with_stats) * STAT_BYTES;
+                    bytes += usize::from(request.with_data) * (4 + child.data_len());
+                    self.may_add(bytes)?;
+                    children.push(child);
+                }
+            }
+            self.skipped -= children.len();
+            self.out.reserve(bytes + STAT_BYTES + 12);
+            put_length(self.out, children.len());
+            children.iter().for_each(|child| put_text(self.out, child.name()));
+        }
+        if op != OpCode::GET_CHILDREN {
+            tree.stat(parent).encode(self.out);
+        }
+        if op == OpCode::LIST_WITH_DATA {
+            let [stats, data] = [request.with_stats, request.with_data].map(|is| if is { &children[..] } else { &[] });
+            put_length(self.out, stats.len());
+            stats.iter().for_each(|child| tree.stat(child).encode(self.out));
+            put_length(self.out, data.len());
+            data.iter().for_each(|child| child.data().encode(self.out));
+        }
+        if request.watch {
+            self.actions.push(WatchAction::Add(path.into(), WatchKind::Child));
+        }
+        Ok(())
+    }
+
+    /// Lists level by level. The client's limit ends the list. The server's limit is an error, because the client would
+    /// take a shorter list for the whole subtree.
+    fn list_recursive(&mut self, request: &RecursiveRequest<'_>) -> Result<(), Failure> {
+        let (read, top) = (self.read, request.path.as_deref().unwrap_or_default());
+        let (_, node) = read.readable(top)?;
+        let (top, count_at, mut count) = (top.trim_end_matches('/'), self.out.len(), 0);
+        put_length(self.out, 0);
+        // Each parent, with the place in the reply of its path below `top`.
+        let mut parents = VecDeque::from([(node, 0..0)]);
+        'list: while let Some((parent, below)) = parents.pop_front() {
+            for child in parent.children().iter().map(|child| read.tree.node(*child)) {
+                if count == request.nodes_max {
+                    break 'list;
+                }
+                let length = top.len() + below.len() + 1 + child.name().len();
+                read.visit(1);
+                self.recursive_nodes += 1;
+                self.recursive_bytes += 4 + length;
+                if self.recursive_nodes > RECURSIVE_NODES_MAX || self.recursive_bytes > RECURSIVE_BYTES_MAX {
+                    return Err(OVER_LIMIT.into());
+                }
+                if read.permit(child, acl::READ).is_err() {
+                    continue;
+                }
+                self.may_add(4 + length)?;
+                put_length(self.out, length);
+                self.out.extend_from_slice(top.as_bytes());
+                let below_at = self.out.len();
+                self.out.extend_from_within(below.clone());
+                self.out.push(b'/');
+                self.out.extend_from_slice(child.name().as_bytes());
+                count += 1;
+                if !child.children().is_empty() {
+                    parents.push_back((child, below_at..self.out.len()));
+                }
+            }
+        }
+        self.out[count_at..count_at + 4].copy_from_slice(&(count as u32).to_be_bytes());
+        Ok(())
+    }
+}
