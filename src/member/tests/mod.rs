@@ -15,6 +15,7 @@ mod follower;
 mod healing;
 mod heavy;
 mod holding;
+mod keeper;
 mod leader;
 mod leases;
 mod lifecycle;
