@@ -95,6 +95,8 @@ counters! {
     LeaseChecked = "session expired while its client had a connection",
     SingleFault = "one partial failure of a healthy ensemble",
     LinearizableRead = "linearizable read",
+    KeeperRead = "read in ClickHouse Keeper's dialect",
+    KeeperWrite = "write in ClickHouse Keeper's dialect",
     Healed = "member serves again after an accident",
     DataReplaced = "damaged or diverged data replaced by the leader's",
     QuorumLost = "ensemble waits, because too many members are damaged",

@@ -11,6 +11,7 @@ mod files;
 mod healing;
 mod history;
 mod holding;
+mod keeper;
 mod model;
 mod protocol;
 mod report;

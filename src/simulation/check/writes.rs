@@ -178,6 +178,7 @@ impl History {
                 configuration = Ensemble { version: header.zxid, ..first(members) }.to_string();
                 Txn::SetData { path: Some(CONFIG.into()), data: Some(configuration.as_bytes()), version: -1 }
             }
+            Write::Keeper(batch) => self.keeper_txn(batch),
             Write::CloseSession => self.close_session(header.client_id),
             // A learner forwards a delete of no path in its place.
             Write::Undecodable => failed(ErrorCode::BAD_ARGUMENTS),

@@ -4,6 +4,7 @@
 //! This file has their connections and sessions. `workload` and `mover` choose the requests, `requests` encodes them,
 //! and `replies`, `watches` and `locks` check what comes back.
 
+pub mod keeper;
 mod locks;
 mod mover;
 mod replies;
@@ -106,6 +107,7 @@ pub struct Client {
     /// The connection has a session.
     is_ready: bool,
     is_read_only: bool,
+    offer: keeper::Offer,
     pending: VecDeque<Pending>,
     /// What the next read must show, after a sync.
     synced: Option<Zxid>,
@@ -127,6 +129,7 @@ impl Client {
     fn disconnected(&mut self) {
         (self.connection, self.is_ready, self.is_read_only) = (None, false, false);
         (self.last_event, self.synced) = (0, None);
+        self.offer = keeper::Offer::Nothing;
         self.pending.clear();
     }
 

@@ -102,6 +102,10 @@ impl World {
         match &pending.request {
             Request::Sync => self.clients[c].synced = Some(pending.acknowledged),
             Request::SetWatches => {}
+            Request::KeeperFlags => self.receive_keeper_flags(c, &mut reader),
+            Request::KeeperRead(batch) => {
+                self.check_keeper_read(c, (batch, &pending), (error, &mut reader), (zxid, before))
+            }
             Request::Write(write) => self.check_write(c, write, &pending, error, frame),
             Request::Read { op, path, watch } => {
                 let found = found(*op, error, &mut reader);
@@ -130,7 +134,7 @@ impl World {
         }
     }
 
-    fn check_read(&mut self, c: usize, path: &str, found: &Found, zxid: Zxid, seen_before: Zxid) {
+    pub(super) fn check_read(&mut self, c: usize, path: &str, found: &Found, zxid: Zxid, seen_before: Zxid) {
         self.report.comparisons += 1;
         let at_least = self.clients[c].synced.take().unwrap_or_default().max(self.history.last_up_to(seen_before));
         if zxid < at_least {
@@ -161,6 +165,7 @@ impl World {
                 self.reach(Situation::LocalEphemeralRefused);
             }
             (_, ErrorCode::SESSION_EXPIRED) if is_local => self.client_fails(c, "its local session cannot write"),
+            (Write::Keeper(batch), _) => self.history.acknowledge_keeper(session, batch, frame, pending.acknowledged),
             _ => self.history.acknowledge(session, pending.xid, frame, pending.acknowledged),
         }
     }

@@ -1,6 +1,7 @@
 //! The requests that clients send, and their encoding.
 
 use super::address;
+use super::keeper::Batch;
 use super::watches::Kind;
 use crate::simulation::check::Issued;
 use crate::simulation::world::World;
@@ -50,6 +51,7 @@ pub enum Write {
     CloseSession,
     /// A setData whose record ends too early.
     Undecodable,
+    Keeper(Batch),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +72,8 @@ pub enum Request {
         path: String,
     },
     SetWatches,
+    KeeperFlags,
+    KeeperRead(Batch),
 }
 
 /// A request that has no reply yet.
@@ -102,7 +106,7 @@ fn entries(list: &[Acl]) -> Option<Vec<AclEntry<'_>>> {
     Some(entries.collect())
 }
 
-fn put_create(path: &str, data: &[u8], kind: CreateKind, acl: &[Acl], body: &mut Vec<u8>) -> OpCode {
+pub(super) fn put_create(path: &str, data: &[u8], kind: CreateKind, acl: &[Acl], body: &mut Vec<u8>) -> OpCode {
     let (op, flags) = match kind {
         CreateKind::Persistent => (OpCode::CREATE, 0),
         CreateKind::Ephemeral => (OpCode::CREATE, 1),
@@ -123,6 +127,7 @@ impl Write {
 
     pub fn is_ephemeral(&self) -> bool {
         matches!(self, Write::Create { kind: CreateKind::Ephemeral, .. })
+            || matches!(self, Write::Keeper(batch) if batch.is_ephemeral())
     }
 
     pub fn encode(&self, client: usize, body: &mut Vec<u8>) -> OpCode {
@@ -157,6 +162,7 @@ impl Write {
                     .encode(body);
                 OpCode::RECONFIG
             }
+            Write::Keeper(batch) => batch.encode(OpCode::MULTI, body),
             Write::CloseSession => OpCode::CLOSE_SESSION,
             Write::Undecodable => {
                 PathRequest { path: Some("/n0".into()) }.encode(body);

@@ -40,6 +40,9 @@ impl World {
         // A read-only server may show transactions that are never committed, so its events cannot be checked.
         let may_watch = !self.clients[c].is_read_only;
         let is_reader = self.plan.has_reader && c == self.clients.len() - 1;
+        if self.send_keeper_request(c, is_reader) {
+            return;
+        }
         match self.index(if is_reader { 52 } else { 140 }) {
             0..25 => {
                 let path = if self.chance(0.8) { path } else { ephemeral };

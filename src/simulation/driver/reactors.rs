@@ -103,6 +103,7 @@ impl ReactorThread {
     pub fn new(id: u16, settings: Arc<reactor::Settings>, linearizable: &[String]) -> Self {
         let mut reactor = Reactor::new(id, settings);
         reactor.linearizable = Linearizable::new(linearizable);
+        reactor.keeper = Some(Default::default());
         ReactorThread {
             reactor,
             turn: Turn::default(),

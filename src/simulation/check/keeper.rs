@@ -1,0 +1,109 @@
+//! The model of ClickHouse Keeper's writes: their transactions, computed on a map of the committed nodes, and their replies
+//! (D14). It shares no code with the engine.
+
+use super::history::{History, parent};
+use crate::simulation::clients::acl;
+use crate::simulation::clients::keeper::{Batch, Operation};
+use crate::simulation::coverage::Situation;
+use crate::state::tree::Walk;
+use crate::wire::jute::{Decode, Encode, Reader, put_text};
+use crate::wire::proto::records::{MULTI_END, MultiHeader, ReplyHeader, StatPersisted};
+use crate::wire::proto::session::SessionId;
+use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid};
+use std::collections::BTreeMap;
+
+type Record<'a> = (OpCode, Txn<'a>);
+
+fn check(path: &str) -> Record<'_> {
+    (OpCode::CHECK, Txn::Check { path: Some(path.into()), version: -1 })
+}
+
+fn failure(error: ErrorCode) -> Record<'static> {
+    (OpCode::ERROR, Txn::Error { err: error.0 })
+}
+
+fn execute<'a>(
+    nodes: &mut BTreeMap<String, StatPersisted>,
+    &Operation { op, path, number }: &Operation,
+    data: &'a [u8],
+) -> Result<Vec<Record<'a>>, ErrorCode> {
+    let is_within = |other: &&String| *other == path || other.starts_with(&format!("{path}/"));
+    let subtree = Vec::from_iter(nodes.keys().rev().filter(is_within).cloned());
+    let children = subtree.iter().filter(|other| parent(other) == path).count() as i32;
+    let exists = nodes.contains_key(path);
+    let has_version = exists && [-1, nodes[path].version].contains(&number);
+    match op {
+        OpCode::CHECK_NOT_EXISTS if has_version => Err(ErrorCode::NODE_EXISTS),
+        OpCode::CHECK_STAT if !exists => Err(ErrorCode::NO_NODE),
+        OpCode::CHECK_STAT if ![-1, children].contains(&number) => Err(ErrorCode::BAD_VERSION),
+        OpCode::CREATE if exists => Err(ErrorCode::NODE_EXISTS),
+        OpCode::CREATE | OpCode::CREATE_IF_NOT_EXISTS if !exists => {
+            let parent = nodes.get_mut(parent(path)).ok_or(ErrorCode::NO_NODE)?;
+            parent.cversion += 1;
+            let kind = if number == 1 { CreateKind::Ephemeral } else { CreateKind::Persistent };
+            let (data, acl, parent_cversion) = (Some(data), Some(acl(0)), parent.cversion);
+            nodes.insert(path.into(), StatPersisted::default());
+            let create = CreateTxn { path: Some(path.into()), data, acl, kind, parent_cversion };
+            Ok(vec![(OpCode::CREATE, Txn::Create(create))])
+        }
+        OpCode::REMOVE_RECURSIVE if subtree.len() > number as usize => Err(ErrorCode::NOT_EMPTY),
+        OpCode::TRY_REMOVE if !has_version || children > 0 => Ok(vec![check(path)]),
+        OpCode::REMOVE_RECURSIVE | OpCode::TRY_REMOVE if exists => {
+            nodes.retain(|other, _| !subtree.contains(other));
+            Ok(subtree.into_iter().map(|path| (OpCode::DELETE, Txn::Delete { path: Some(path.into()) })).collect())
+        }
+        _ => Ok(vec![check(path)]),
+    }
+}
+
+impl History {
+    pub(super) fn keeper_txn<'a>(&self, batch: &'a Batch) -> Txn<'a> {
+        let (mut nodes, mut walk, mut records) = (BTreeMap::new(), Walk::default(), Vec::new());
+        while walk.chunk(&self.tree, 64, |path, node| {
+            nodes.insert(if path.is_empty() { "/" } else { path }.to_owned(), node.stat);
+        }) {}
+        for (index, operation) in batch.operations.iter().enumerate() {
+            match execute(&mut nodes, operation, &batch.data) {
+                Ok(more) => records.extend(more),
+                Err(error) if !batch.is_multi() => return failure(error).1,
+                Err(error) => {
+                    if batch.operations.iter().any(|operation| operation.op != OpCode::CREATE) {
+                        records = vec![check("/"); index];
+                    }
+                    records.push(failure(error));
+                    records.resize(batch.operations.len(), failure(ErrorCode::RUNTIME_INCONSISTENCY));
+                    break;
+                }
+            }
+        }
+        Txn::Multi(records)
+    }
+
+    /// As [`History::acknowledge`]. A failure has the stock reply, and a success has one result for each operation.
+    pub fn acknowledge_keeper(&mut self, session: SessionId, batch: &Batch, reply: &[u8], before: Zxid) {
+        let header = ReplyHeader::decode(&mut Reader::unlimited(reply)).expect("its client has read it");
+        let mut expected = ReplyHeader { err: 0, ..header }.to_bytes();
+        let committed = self.committed.iter().rfind(|committed| committed.zxid.0 == header.zxid);
+        let stock = committed.and_then(|committed| committed.reply.get(4..)).unwrap_or_default().to_vec();
+        if stock.strip_prefix(&expected[..]).is_none_or(|results| results.starts_with(&OpCode::ERROR.0.to_bytes())) {
+            return self.acknowledge(session, header.xid, reply, before);
+        }
+        for Operation { op, path, .. } in &batch.operations {
+            if batch.is_multi() {
+                MultiHeader { op: op.0, done: false, err: 0 }.encode(&mut expected);
+            }
+            if matches!(*op, OpCode::CREATE | OpCode::CREATE_IF_NOT_EXISTS) {
+                put_text(&mut expected, path);
+            }
+        }
+        if batch.is_multi() {
+            MULTI_END.encode(&mut expected);
+        }
+        if reply != expected {
+            self.fail(format!("D14: the reply to {batch:?} is {reply:?}"));
+        }
+        self.reached.push(Situation::KeeperWrite);
+        self.acknowledge(session, header.xid, &stock, before);
+    }
+}
