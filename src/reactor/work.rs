@@ -28,7 +28,7 @@ pub(super) const NODE_WORK: usize = 64;
 /// Adding or removing a watch.
 pub(super) const WATCH_WORK: usize = 512;
 /// Finding and deleting one descendant in a removeRecursive.
-const REMOVAL_WORK: usize = 2 << 10;
+const REMOVAL_WORK: usize = 4 << 10;
 /// A byte of a write that is not node data: paths and ACLs are decoded, validated and hashed several times.
 const STRUCTURE_WORK: usize = 32;
 /// This many bytes are not charged: the path and ACL of an ordinary write, which `globalOutstandingLimit` bounds.

@@ -60,15 +60,18 @@ pub(in crate::reactor) struct Framing {
     xids: VecDeque<i64>,
 }
 
+/// A framing, and the stock form of the ConnectRequest that has asked for it.
+type Negotiated = (Box<Framing>, Vec<u8>);
+
 /// The xid inside the server, and in the transaction. Negative xids are reserved, as for pings and watch events.
 fn shortened(xid: i64) -> i32 {
     i32::try_from(xid).unwrap_or(xid as i32 & i32::MAX)
 }
 
 impl Framing {
-    /// For a handshake that changes the framing, returns that framing and the stock form of the ConnectRequest. It is an
-    /// error to ask for compression too; ClickHouse then connects again without it.
-    pub fn negotiate(frame: &[u8]) -> Result<Option<(Box<Framing>, Vec<u8>)>, &'static str> {
+    /// Returns `None` for a handshake that keeps the stock framing. It is an error to ask for another framing with
+    /// compression; ClickHouse then connects again without it.
+    pub fn negotiate(frame: &[u8]) -> Result<Option<Negotiated>, &'static str> {
         let mut reader = Reader::unlimited(frame);
         let Ok(version @ (LONG_XIDS_VERSION | TRACING_VERSION)) = reader.int() else { return Ok(None) };
         let has_long_xids = version == LONG_XIDS_VERSION || reader.bool() == Ok(true);

@@ -10,8 +10,8 @@ use crate::wire::proto::{ErrorCode, OpCode, acl};
 use std::collections::VecDeque;
 
 /// The most znodes that the recursive lists of one request visit, and the most bytes that they return.
-const RECURSIVE_NODES_MAX: usize = 100_000;
-const RECURSIVE_BYTES_MAX: usize = 8 << 20;
+const RECURSIVE_NODES_MAX: usize = 50_000;
+const RECURSIVE_BYTES_MAX: usize = 4 << 20;
 /// A multiRead starts no further operation once its filters have skipped this many children. Those are not in the reply,
 /// so its size does not bound the work.
 const SKIPPED_MAX: usize = 1_000_000;

@@ -10,10 +10,10 @@ use crate::wire::jute::{Decode, DecodeError, Reader, Text};
 /// the server and in REQUEST packets, so that a multi from any other client is decoded as in Apache ZooKeeper.
 pub const MULTI: OpCode = OpCode(20_014);
 
-/// The most descendants that the removeRecursive operations of one request delete.
-pub const REMOVED_NODES_MAX: usize = 5_000;
+/// The most descendants that the removeRecursive operations of one request delete. ClickHouse asks for 1,000.
+pub const REMOVED_NODES_MAX: usize = 2_000;
 /// The most bytes that those deletes add to the transaction.
-pub const REMOVED_BYTES_MAX: usize = 512 << 10;
+pub const REMOVED_BYTES_MAX: usize = 256 << 10;
 
 /// The bytes of an encoded [`Stat`].
 pub const STAT_BYTES: usize = 68;

@@ -48,7 +48,7 @@ fn a_recursive_list_goes_level_by_level_up_to_the_clients_limit() {
 fn bounded_a_read_over_the_servers_limits_fails_as_a_whole() {
     let (mut world, a) = with_nodes(&["/a", &format!("/a/{}", "x".repeat(100_000))]);
     let lists = |count| batch(OpCode::MULTI_READ, vec![with_int(OpCode::LIST_RECURSIVE, "/a", -1); count]);
-    assert_eq!(world.call(a, lists(84)).err, ErrorCode::BAD_ARGUMENTS);
+    assert_eq!(world.call(a, lists(42)).err, ErrorCode::BAD_ARGUMENTS);
     world.reactors[0].multi_read = MultiReadLimits::new(2, 0);
     assert_eq!([3, 2].map(|count| world.call(a, lists(count)).err), [ErrorCode::BAD_ARGUMENTS, OK]);
     world.reactors[0].multi_read = MultiReadLimits::new(0, 1_000);

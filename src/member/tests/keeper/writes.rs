@@ -88,7 +88,7 @@ fn remove_recursive_sees_the_changes_in_flight() {
 
 #[test]
 fn bounded_one_request_removes_a_limited_number_of_nodes_and_bytes() {
-    for (count, width) in [(keeper::REMOVED_NODES_MAX, 1), (5, 100_000)] {
+    for (count, width) in [(keeper::REMOVED_NODES_MAX, 1), (2, 100_000)] {
         let (mut world, a) = with_nodes(&["/a"]);
         let path = |index: usize| format!("/a/{}{index}", "x".repeat(width));
         world.call(a, batch(OpCode::MULTI, (0..=count).map(|index| create(&path(index)))));

@@ -16,7 +16,7 @@ use crate::wire::proto::{ErrorCode, OpCode, acl, path};
 const DELETE_BYTES: usize = 12;
 /// Bounds the search of one request among znodes that it does not delete. One unit is a byte of the path of a znode that
 /// is being deleted already.
-const SEARCH_MAX: usize = 2 * keeper::REMOVED_BYTES_MAX;
+const SEARCH_MAX: usize = 1 << 20;
 /// The units for looking at one outstanding change.
 const CHANGE_COST: usize = 4;
 
@@ -183,8 +183,10 @@ impl Engine {
         for full in descendants.iter().rev().map(String::as_str).chain([top]) {
             deletable(full)?;
             let node = self.node(at, full)?;
-            assert_eq!(node.children, 0, "deleting {full:?} would orphan its children");
             self.permit(at, &node, acl::DELETE)?;
+            if node.children > 0 {
+                return Err(ErrorCode::NOT_EMPTY);
+            }
             self.put_deleted(at, full);
             OpCode::DELETE.0.encode(out);
             put_length(out, 4 + full.len());
