@@ -66,6 +66,7 @@ install_required() {
         ensemble | ensemble-long | for-java) need_java zookeeper-3.8 zookeeper-3.10 && need_openssl ;;
         metrics) need_java zookeeper-prometheus ;;
         curator) need_java curator ;;
+        chdb) need_java && need_venv ;;
         kazoo) need_java && need_kazoo ;;
         migration) need_java curator && need_kazoo ;;
         kafka-ensemble | clients) need_java curator kafka && need_kazoo ;;

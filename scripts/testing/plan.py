@@ -68,7 +68,7 @@ SLOW = [
     *(scenario(name, ALONE) for name in (
         "tls-matrix", "package", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems", "active-directory",
         "ensemble-long", "operations-java", "clients", "differential-long", "campaigns", "faults", "partial-failures", "upgrade",
-        "saturation", "kubernetes", "docs-secured", "for-java", "hbase-kerberos", "interruptions",
+        "saturation", "kubernetes", "docs-secured", "for-java", "hbase-kerberos", "interruptions", "chdb",
     )),
     Step("simulation", ("toolchain",), ALONE),
     Step("fuzz", ("toolchain",), ALONE),

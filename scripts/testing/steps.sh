@@ -165,6 +165,7 @@ step_helm() { compat-tests/release/helm/run.sh; }
 step_kubernetes() { compat-tests/release/kubernetes/run.sh; }
 step_docs-secured() { compat-tests/release/docs/run.sh secured; }
 step_for-java() { only_oxkeeper; compat-tests/tools/for_java.py "${SERVER_CMD% server}"; }
+step_chdb() { only_oxkeeper; compat-tests/systems/chdb/run.sh; }
 step_hbase-kerberos() { compat-tests/ensemble/clients.sh hbase-kerberos; }
 step_interruptions() {
     only_oxkeeper
