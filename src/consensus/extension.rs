@@ -67,6 +67,8 @@ pub enum Field {
     Summary(Box<Summary>),
     /// The last committed transaction that each voter has acknowledged.
     Progress(Vec<(ServerId, Zxid)>),
+    /// In LEADERINFO: the leader prepares the writes of ClickHouse Keeper.
+    KeeperWrites,
 }
 
 /// The periodic message from a serving learner to the leader.
@@ -123,6 +125,7 @@ impl Field {
             Field::Summary(summary) => (11, summary.to_numbers()),
             Field::Progress(pairs) => (12, pairs.iter().flat_map(|(voter, zxid)| [*voter, zxid.0]).collect()),
             Field::Receipts(pairs) => (10, pairs.iter().flat_map(|(session, zxid)| [*session, zxid.0]).collect()),
+            Field::KeeperWrites => (30, Vec::new()),
         }
     }
 
@@ -154,6 +157,7 @@ impl Field {
             (11, _) => Field::Summary(Summary::from_numbers(numbers).ok_or(DecodeError::Value(11))?.into()),
             (12, pairs) => Field::Progress(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
+            (30, _) => Field::KeeperWrites,
             (20, &[zxid, znodes, acls, sessions, ..]) => {
                 Field::Fingerprint(Zxid(zxid), [znodes, acls, sessions].map(|sum| sum as u32))
             }
@@ -221,12 +225,13 @@ fn is_greeting(packet_kind: i32) -> bool {
     matches!(packet_kind, kind::FOLLOWERINFO | kind::OBSERVERINFO | kind::LEADERINFO)
 }
 
-/// Adds the announcement to an encoded FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet, if it `is_wanted`.
-pub fn announce(encoded: Bytes, is_wanted: impl FnOnce() -> bool) -> Bytes {
-    if !Reader::unlimited(&encoded).int().is_ok_and(is_greeting) || !is_wanted() {
+/// Adds the announcement to an encoded FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet, if there is one.
+pub fn announce(encoded: Bytes, announcement: impl FnOnce() -> Option<Extension>) -> Bytes {
+    if !Reader::unlimited(&encoded).int().is_ok_and(is_greeting) {
         return encoded;
     }
-    attach(encoded, &Extension::default())
+    let Some(extension) = announcement() else { return encoded };
+    attach(encoded, &extension)
 }
 
 /// Adds an extension to the `authinfo` of an encoded packet.
@@ -243,9 +248,16 @@ pub fn attached(packet: &Packet) -> impl Iterator<Item = Extension> {
     ids.filter_map(|id| Extension::decode(&BASE64_STANDARD.decode(id.id.as_bytes()).ok()?).ok())
 }
 
-/// Whether this is a FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet with the announcement.
-pub fn is_announced(packet: &Packet) -> bool {
-    is_greeting(packet.kind) && attached(packet).next().is_some()
+/// The announcement of a FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet. It is the last extension that was attached.
+pub fn announcement(packet: &Packet) -> Option<Extension> {
+    is_greeting(packet.kind).then(|| attached(packet).last())?
+}
+
+/// For the fuzz target: an extension that can be decoded survives a round trip.
+pub fn fuzz(bytes: &[u8]) {
+    if let Ok(extension) = Extension::decode(bytes) {
+        assert_eq!(Extension::decode(&extension.encode()), Ok(extension));
+    }
 }
 
 #[cfg(test)]
@@ -299,8 +311,10 @@ mod tests {
     fn only_greetings_carry_the_announcement() {
         for (packet_kind, expected) in [(kind::FOLLOWERINFO, true), (kind::LEADERINFO, true), (kind::REQUEST, false)] {
             let packet = Packet::bare(packet_kind, Zxid(1));
-            let sent = Packet::decode(&mut announce(packet.encode(), || true).into(), 100).unwrap().unwrap();
-            assert_eq!((is_announced(&packet), is_announced(&sent)), (false, expected));
+            let sent = Packet::decode(&mut announce(packet.encode(), || Some(Extension::default())).into(), 100)
+                .unwrap()
+                .unwrap();
+            assert_eq!((announcement(&packet).is_some(), announcement(&sent).is_some()), (false, expected));
         }
     }
 

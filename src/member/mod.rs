@@ -35,6 +35,7 @@ mod heartbeat;
 mod hold;
 mod install;
 mod io;
+mod keeper;
 mod lease;
 mod lifecycle;
 mod memory;

@@ -104,6 +104,8 @@ counters! {
     LeaseChecked = "strict: session expired while its client had a connection",
     SingleFault = "strict: one partial failure of a healthy ensemble",
     LinearizableRead = "linearizable read",
+    KeeperRead = "read in ClickHouse Keeper's dialect",
+    KeeperWrite = "write in ClickHouse Keeper's dialect",
     Healed = "member serves again after an accident",
     DataReplaced = "damaged or diverged data replaced by the leader's",
     ScrubRepair = "damaged file replaced by scrubbing",

@@ -76,7 +76,7 @@ fn disputes_too(world: &mut World, from: ServerId, path: &str) {
 /// Server 2 offers `epoch` on the last connection. Returns whether the member asks for a snapshot.
 fn offer(world: &mut World, epoch: u32, has_extension: bool) -> bool {
     let info = Packet::bare(kind::LEADERINFO, Zxid::new(epoch, 0)).encode();
-    asks_for_snapshot(world, extension::announce(info, || has_extension))
+    asks_for_snapshot(world, extension::announce(info, || has_extension.then(Default::default)))
 }
 
 fn asks_for_snapshot(world: &mut World, info: bytes::Bytes) -> bool {

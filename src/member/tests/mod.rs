@@ -17,6 +17,7 @@ mod healing;
 mod heavy;
 mod history;
 mod holding;
+mod keeper;
 mod leader;
 mod leases;
 mod lifecycle;

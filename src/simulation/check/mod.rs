@@ -12,6 +12,7 @@ mod forks;
 mod healing;
 mod history;
 mod holding;
+mod keeper;
 mod model;
 mod protocol;
 mod report;

@@ -24,6 +24,7 @@ pub use acl::{AclId, AclList};
 pub use apply::Outcome;
 pub use change::{Audience, Change, ChangeKind};
 pub(crate) use fingerprint::Fingerprint;
+pub(crate) use node::client_stat;
 pub use node::{Node, NodeId, Owner, OwnerRules};
 pub use quota::{Exceeded, Quota};
 pub(crate) use recent_changes::PastChange;
