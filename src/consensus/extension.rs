@@ -60,9 +60,10 @@ pub enum Field {
     Voter(VoterReport),
     /// The zxid up to which each session has received its watch events. It is the last field of its packet.
     Receipts(Vec<(SessionId, Zxid)>),
-    /// The sums over the sender's znodes, ACLs and sessions after this transaction.
+    /// The checksums of the sender's znodes, ACLs and sessions after it applied this transaction.
     Fingerprint(Zxid, [u32; 3]),
-    /// In a vote: the sender's tree has differed from this leader's, and agrees with the sender's files.
+    /// In a vote: the sender's tree diverged from this leader's, but matches the sender's own snapshot and logs. So the
+    /// leader's tree may be the faulty one.
     Dispute(ServerId),
     Summary(Box<Summary>),
     /// The last committed transaction that each voter has acknowledged.

@@ -22,10 +22,11 @@ pub struct Summary {
     pub standing: Standing,
     /// The sender leads or follows in an established epoch.
     pub serves: bool,
-    /// Set if the operator has chosen the sender's data since it last served: whether that choice rolls back later
-    /// transactions.
+    /// `Some` if the operator has made the sender's data authoritative, and the sender has not served since. True if
+    /// members with later transactions must discard them, as after a restore.
     pub choice: Option<bool>,
-    /// The epoch and the zxid by which Zab orders the sender's history. A standalone run does not count.
+    /// The epoch and the zxid by which Zab orders the sender's history. They exclude transactions that the sender wrote
+    /// as a standalone server.
     pub rank: (i64, Zxid),
     /// The sender follows no leader that lacks its transactions up to this one.
     pub committed: Zxid,

@@ -32,7 +32,8 @@ fn same(one: Identity, other: Identity) -> Option<bool> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[i64; 5]", into = "[i64; 5]")]
 pub struct Entry {
-    /// The history has no transaction after this zxid and up to `start`. It equals `start` if nothing is known.
+    /// The end of the preceding history: there is no transaction in (`after`, `start`]. Equals `start` if that end is
+    /// unknown.
     after: Zxid,
     /// The zxid before the first transaction: the start of the epoch, or the point at which a standalone run began.
     start: Zxid,
@@ -78,7 +79,8 @@ impl Entry {
     /// Whether this entry has the last transaction of `other`, whose zxid it covers.
     fn has_last_of(&self, other: &Entry) -> Option<bool> {
         let by_last = same(self.last_id, other.last_id).filter(|_| self.last == other.last);
-        // A log does not show where a standalone run began. Entries that end together may be one history.
+        // A log does not show where a standalone run began. So entries with different starts and the same last zxid may
+        // describe the same transactions, although their ids differ.
         let is_ambiguous = self.start != other.start && self.last == other.last;
         by_last.or(same(self.id, other.id).filter(|_| !is_ambiguous))
     }
@@ -106,7 +108,7 @@ impl Entry {
 pub enum Relation {
     /// It is the same, or a descendant.
     Contains,
-    /// It ends earlier, and nothing shows that it is not an ancestor.
+    /// This history ends before the other, and may be a prefix of it: no fork is proven.
     Behind,
     /// It has gone on without some of the other's transactions. Both have those up to this zxid; 0 if they are
     /// unrelated.
@@ -205,7 +207,7 @@ impl Lineage {
         }
     }
 
-    /// All that two descriptions of one history know. `None` if they contradict each other.
+    /// Combines two partial lineages of the same history. `None` if they contradict each other.
     pub fn merged(&self, other: &Lineage) -> Option<Lineage> {
         if self.entries.iter().any(|mine| other.entries.iter().any(|theirs| mine.contradicts(theirs))) {
             return None;

@@ -13,7 +13,8 @@ const SPARE_MAX: usize = 8 << 10;
 pub struct Buffer {
     bytes: Vec<u8>,
     consumed: usize,
-    /// How many of the waiting bytes have their final framing. Only connections with 64-bit xids use it.
+    /// How many of the unsent bytes `keeper::Framing` has already translated for the client. Only connections with
+    /// 64-bit xids use it.
     sealed: usize,
     /// Frames behind `bytes` that are not copied yet.
     shared: Option<Box<SharedFrames>>,
@@ -64,7 +65,7 @@ impl Buffer {
         shared.frames.push(frame);
     }
 
-    /// Marks all contents as having their final framing.
+    /// Marks all contents as ready to send, so that `keeper::Framing` does not rewrite their xids.
     pub(super) fn seal(&mut self) {
         self.sealed = self.len();
     }

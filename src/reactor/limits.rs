@@ -23,13 +23,15 @@ const POOL_HOLDERS_MIN: usize = 3;
 pub(crate) const SMALL_REPLY: usize = 48 << 10;
 /// A request up to this size never waits for the pool.
 const SMALL_REQUEST: usize = 32 << 10;
-/// The pool for the work of a reactor's writes in flight. It bounds latency, as a write waits for all earlier ones.
+/// The limit on the estimated cost of a reactor's outstanding writes, in the units of `work.rs`. It bounds latency, as
+/// a write waits for all earlier ones.
 pub(crate) const WRITE_WORK_MAX: usize = 8 << 20;
 /// The limit on that work for the whole server. It also bounds the requests that a follower queues for the leader.
 const WRITE_WORK_OF_ALL_MAX: usize = 4 * WRITE_WORK_MAX;
 /// A connection whose writes in flight have at most this much work never waits for the pool.
 const SMALL_WRITES: usize = 32 << 10;
-/// The limit on the estimated replies to the reads that one connection's writes carry.
+/// The limit on the estimated reply bytes of one connection's carried reads: the queued reads that go to the member
+/// core with a later write (see `queue.rs`).
 const CARRIED_BYTES_MAX: usize = 256 << 10;
 /// Replaces [`CARRIED_BYTES_MAX`] and [`OUTPUT_SOFT_MAX`] while unsent replies take half of their pool.
 const TIGHT_OUTPUT: usize = 8 << 10;
@@ -224,8 +226,8 @@ impl Limits {
         self.pool(resource).is_open() || connection.usage.granted.is_some_and(|(granted, _)| granted == resource)
     }
 
-    /// The largest reply that a connection may get now. A request with nothing behind it may use a reserve of the
-    /// pool's size, so that a client that waits for each reply does not queue behind clients that never read theirs.
+    /// The largest reply that a connection may get now. A request that is not pipelined may proceed until the pool
+    /// holds twice its limit, so that a synchronous client does not queue behind clients that never read their replies.
     pub(super) fn reply_max(&self, connection: &Connection, is_last: bool) -> usize {
         let pool = self.pool(Resource::Output);
         let has_reserve = is_last && connection.output.is_empty() && pool.used < 2 * pool.max;

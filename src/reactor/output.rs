@@ -45,7 +45,7 @@ impl Reactor {
         if let Some(framing) = framing {
             framing.translate_output(output);
         }
-        // The caller needs the shared frames too.
+        // Copies the shared watch events into the buffer, so that the caller sends them too.
         output.end();
         Some(output)
     }

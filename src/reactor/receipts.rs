@@ -56,7 +56,8 @@ impl Receipts {
         for mark in self.marks.iter_mut().filter(|mark| mark.delivered_ms < now_ms) {
             mark.pings = mark.pings.saturating_add(1);
         }
-        // The time matters only for a client that pings far more often than the usual libraries.
+        // Half a session timeout must also have passed. That matters only for a client that pings far more often than
+        // the usual libraries.
         let is_confirmed = |mark: &mut Mark| mark.pings >= PINGS && now_ms - mark.sent_ms >= i64::from(timeout_ms) / 2;
         let confirmed = std::iter::from_fn(|| self.marks.pop_front_if(is_confirmed)).last();
         if self.marks.len() < MARKS_MAX && self.marks.back().is_none_or(|last| last.zxid < zxid) {

@@ -56,8 +56,8 @@ impl SendQueue {
         self.added += bytes;
     }
 
-    /// Notes a completed write. After an expensive one, its client waits for the events that are queued by now
-    /// (BOUNDED).
+    /// Notes a completed write. After an expensive one, the connection's next request waits until the watch events that
+    /// are now queued, for any connection, have left the queue (BOUNDED).
     pub(super) fn write_done(&mut self, number: Number, connection: &mut Connection, work: usize) {
         if work > ITERATION_WORK
             && !self.is_empty()

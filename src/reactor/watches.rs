@@ -80,8 +80,8 @@ impl WatcherType {
 /// cannot predict them.
 pub(super) fn prefixes(path: &str) -> impl Iterator<Item = (usize, u64)> {
     let mut hasher = FoldHasher::with_seed(0, SharedSeed::global_random());
-    // Makes the state random. While it is zero, the length of a path does not count, and leading zero bytes cancel the
-    // rest.
+    // Makes the state random. With a state of zero, the hash would ignore the length of a path, and paths that begin
+    // with zero bytes would collide.
     hasher.write(b"watched path");
     // The root keeps its slash; every other prefix ends in front of one.
     let slashes = path.bytes().enumerate().skip(2).filter(|(_, byte)| *byte == b'/').map(|(at, _)| at);
@@ -127,7 +127,7 @@ pub struct Watches {
     data_paths: HashMap<Number, usize>,
     /// Watches of closed connections that are still in the shards.
     closed: Vec<(Number, IntoPaths)>,
-    /// The work of the watches that were added since the last call of `remove_closed`.
+    /// The cost of the watches that were added since the last call of `remove_closed`, in the units of `work.rs`.
     added_work: usize,
     data_count: usize,
     child_count: usize,
@@ -448,7 +448,8 @@ impl WatcherType {
 }
 
 impl Owned {
-    /// Adds or removes a path of the shards.
+    /// Adds a path to this connection's set, or removes it, and updates `bytes`. `path` must be the `Arc` from
+    /// `Watches::shards`, because the set compares addresses.
     fn list(&mut self, hash: u64, path: &Arc<str>, is_watched: bool) {
         if self.paths.set(hash, path, is_watched) {
             let bytes = WATCH_BYTES + path.len();

@@ -145,8 +145,8 @@ impl<D: Disk> Membership<D> {
         self.save()
     }
 
-    /// Before an election: withdraws a proposed configuration that is lost. The history ends at `last`, and `in_tree`
-    /// is the configuration in its tree.
+    /// Before an election: withdraws a proposed configuration whose reconfig transaction is not in this server's
+    /// history. The history ends at `last`, and `in_tree` is the configuration in its tree.
     pub fn forget_lost(&mut self, last: i64, in_tree: Option<&[u8]>) -> Result<(), StoreError> {
         self.after_loss(last, in_tree).map_or(Ok(()), |next| self.propose(next))
     }
@@ -243,7 +243,8 @@ impl<D: Disk> Membership<D> {
     fn tolerate(&self, written: io::Result<()>, path: &Path) -> Result<bool, StoreError> {
         use io::ErrorKind::{NotFound, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
         // If the data directory is full too, fail: the server then waits for free space and recovers. If only the
-        // configuration directory is full, it would not wait and would fail repeatedly, so continue.
+        // configuration directory is full, continue: the server checks only the data directories for space, so it would
+        // retry at once and fail again.
         let only_here = || self.dirs.as_ref().is_some_and(|dirs| dirs.have_space(&self.disk));
         match written {
             Ok(()) => Ok(true),

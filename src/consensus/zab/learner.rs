@@ -92,7 +92,8 @@ pub struct Learner {
     observers: Option<Observers>,
     /// Request a SNAP sync if the leader has this epoch.
     snapshot_in_epoch: Option<i64>,
-    /// The highest current epoch that ACKEPOCH reports, if this server's history must not count.
+    /// Set if the leader must ignore this server's history in discovery. It caps the `currentEpoch` that ACKEPOCH
+    /// reports. See [`Learner::abstain`].
     abstains: Option<i32>,
     deadline_ms: i64,
 }
@@ -207,7 +208,8 @@ impl Learner {
         self.leader_zxid.max(self.history.last())
     }
 
-    /// Takes over [`Learner::last_made`] of an earlier connection.
+    /// Records that the leader has assigned this zxid, as a REVALIDATE reply or an earlier connection has shown. See
+    /// [`Learner::last_made`].
     pub(crate) fn note_leader_zxid(&mut self, zxid: Zxid) {
         self.leader_zxid = self.leader_zxid.max(zxid);
     }

@@ -182,7 +182,8 @@ impl<D: Disk> LogWriter<D> {
         self.close_current(true)
     }
 
-    /// Like [`LogWriter::roll`], while the server goes on writing: a copy of the directory may lack the next file.
+    /// Like [`LogWriter::roll`], but does not mark the log as closed in `durableZxid`. The server goes on writing, so a
+    /// copy of the directory may lack the next log without being damaged.
     pub(crate) fn roll_over(&mut self) -> Result<(), StoreError> {
         self.commit()?;
         self.close_current(false)

@@ -1,8 +1,9 @@
 //! Stores the state record and the last committed transaction, in files that Apache ZooKeeper ignores. `member`
 //! interprets them; this module must not depend on it. [`super::state_json`] has the encoding.
 //!
-//! `memberState` is replaced atomically, and decides if it is valid. `memberState.copy`, beside the logs, holds the
-//! sector of `committedZxid` and then the record. It is overwritten in place, which costs one fsync.
+//! `memberState` is replaced atomically, and takes precedence over its copy unless it is damaged. `memberState.copy`,
+//! beside the logs, holds the sector of `committedZxid` and then the record. It is overwritten in place, which costs
+//! one fsync.
 
 pub use super::member_state::{Committed, Markers, MemberState, Phase};
 pub use super::state_json::FileNotes;
@@ -73,7 +74,8 @@ impl Record {
         if record.is_lost && (accepted.or(current).is_some() || committed.zxid > 0) {
             *state = Some(MemberState { phase: Phase::Rejoining, ..MemberState::new(accepted.unwrap_or(0)) });
         }
-        // One raised epoch file can be a flipped bit. Two show that another server has synchronized the directory.
+        // If only one epoch file exceeds the recorded epoch, a bit may have flipped. If both do, a server that does not
+        // maintain the record, such as Apache ZooKeeper, has synchronized the directory since.
         let is_outdated = state.take_if(|state| accepted.min(current) > Some(0.max(*state.accepted.end()))).is_some();
         if state.is_none() {
             (*committed, record.files.incomplete, record.has_outdated_committed) = (Committed::default(), vec![], true);
@@ -121,7 +123,7 @@ impl Record {
     pub fn write(&self, disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
         let (Markers { state, committed }, path) = (&self.markers, |name| dirs.snapshots.join(name));
         let (sector, text) = (encode_committed(committed), encode_state(state.as_ref(), &self.files));
-        // Outdated files go first, or they would become valid again.
+        // Remove outdated marker files first: beside the new record, they would be taken as current.
         if self.has_outdated_committed {
             remove_if_present(disk, dirs, COMMITTED)?;
         } else if self.damage.iter().any(|damage| damage.path == path(COMMITTED)) {
@@ -131,8 +133,8 @@ impl Record {
         if !is_chosen {
             end_forced_election(disk, dirs)?;
         }
-        // A recorded log directory without the copy has been emptied. So the copy goes first into a new one, and last
-        // otherwise.
+        // If the recorded log directory has neither logs nor `memberState.copy`, recovery treats it as emptied.
+        // So write the copy before `memberState` if the log directory is new, and after it otherwise.
         let is_new_log_dir = self.files.log_dir != self.stored_log_dir;
         if is_new_log_dir {
             self.write_copy(disk, dirs, &sector, &text)?;
@@ -151,7 +153,8 @@ impl Record {
     }
 
     fn write_copy(&self, disk: &impl Disk, dirs: &Dirs, sector: &str, record: &str) -> Result<(), StoreError> {
-        // A log directory that is missing, or is not the recorded one, must look the same at the next start.
+        // Write nothing if the log directory is missing or is not the recorded one, so that the next start still
+        // detects that.
         if !disk.is_dir(&dirs.logs) || self.moved_log_dir(dirs).is_some() {
             return Ok(());
         }
@@ -238,7 +241,7 @@ pub fn create_committed(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError>
 /// a committed transaction.
 pub fn write_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed) -> Result<(), StoreError> {
     // Once a snapshot covers the first transaction of an epoch, only this file identifies that epoch. So the first
-    // record of each entry is synced.
+    // write that names a new lineage entry is fsynced.
     let is_new = committed.entry.is_some_and(|entry| {
         !read_small(disk, &dirs.snapshots.join(COMMITTED), SECTOR).is_ok_and(|sector| names_entry(&sector, entry))
     });
@@ -272,8 +275,9 @@ pub fn data_loss(disk: &impl Disk, dirs: &Dirs) -> Option<String> {
     }
 }
 
-/// Prepares the directory for other servers before its data files are renamed. An earlier release no longer loads
-/// them. Without `currentEpoch`, a Java server starts with the epoch of the remaining files.
+/// Removes `currentEpoch` and writes [`DATA_LOST`] before the data files are renamed, in case another server version
+/// starts here next. The marker keeps an earlier release from loading them. Without `currentEpoch`, a Java server
+/// starts with the epoch of the remaining files.
 pub fn mark_data_lost(disk: &impl Disk, dirs: &Dirs, reason: &str) -> Result<(), StoreError> {
     remove_if_present(disk, dirs, EpochFile::Current.name())?;
     replace(disk, &dirs.snapshots.join(DATA_LOST), &format!("{reason}\n"))

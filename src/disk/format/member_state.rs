@@ -17,7 +17,7 @@ pub struct MemberState {
     /// The value of `currentEpoch`, saved after that file and before the ACK of NEWLEADER.
     pub current: Option<i64>,
     pub phase: Phase,
-    /// It may end before the data, or during a sync after it.
+    /// The lineage of the data when the record was saved. It may lag behind the log, or be ahead of it during a sync.
     pub lineage: Lineage,
     /// The member once had the transactions up to this zxid. It is incomplete while its data ends earlier.
     pub acknowledged: i64,
@@ -29,10 +29,10 @@ pub struct MemberState {
     pub never_seen: Vec<i64>,
 }
 
-/// The procedure that the member is in, as far as the files do not show it.
+/// The member's progress in joining or recovery, which its snapshots and logs do not show.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// None: the files alone decide.
+    /// No join or recovery is in progress: the snapshots, logs and epoch files determine the member's state.
     Settled,
     /// The member had no data, has not finished its first sync, and has seen no sign that the ensemble exists.
     Founding,
@@ -42,7 +42,7 @@ pub enum Phase {
     Replacing(String),
     /// The operator has chosen this data for the ensemble, and the member has not served since.
     Chosen {
-        /// It also replaces histories that continue it.
+        /// Members that have this data and later transactions must discard those transactions, as after a restore.
         rolls_back: bool,
     },
 }

@@ -9,8 +9,8 @@
 //! Each fact is one line of fixed length with a checksum of its own, so that different threads can update different
 //! lines in place. A missing or invalid line is ignored.
 //!
-//! In a copy of a running server's directory, or beside a restored backup, the file can be ahead of the log. It therefore
-//! records its own identity and that of the newest snapshots.
+//! In a copy of a running server's directory, or beside a restored backup, the file can be ahead of the log. To detect
+//! that, it records `DiskFile::identity`, which differs in a copy, for itself and for the newest snapshots.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,8 @@ use crate::wire::proto::Zxid;
 pub(crate) const WATERMARK: &str = "durableZxid";
 /// A tag of four letters, two numbers of 16 hex digits, a CRC-32 of 8 hex digits, separators and a newline.
 const LINE: usize = 48;
-/// Epoch changes that are remembered; older ones are dropped. With the other lines, they fill the 68 that are read.
+/// Epoch changes that are remembered; older ones are dropped. With the five other lines, the file has at most 68 lines,
+/// which is all that a reader loads.
 const LINKS_MAX: usize = 63;
 /// The second number of the `file` line for a log that was synced at each commit, and has been closed.
 const CLOSED: i64 = 3;
@@ -44,7 +45,8 @@ enum Line {
     Epochs,
     Log,
     Snapshot,
-    /// Earlier releases have their first link here, and remove this line at their start.
+    /// See [`identities`]. Earlier releases store their first [`Line::Link`] at this position, and remove this line
+    /// when they start.
     Identities,
     /// The first of up to [`LINKS_MAX`] lines that record epoch changes.
     Link,
@@ -343,7 +345,8 @@ impl<F: DiskFile> OpenWatermark<F> {
         }
     }
 
-    /// Makes the last [`OpenWatermark::raise`] durable. If the log `is_last` for now, records that it is closed.
+    /// Makes the last [`OpenWatermark::raise`] durable. `is_last` means that no new log follows at once. A log that was
+    /// fsynced at each commit is then marked as closed.
     pub fn close(self, is_last: bool) -> io::Result<()> {
         self.synced_log
             .filter(|_| is_last)

@@ -13,8 +13,9 @@ use crate::wire::proto::records::MultiHeader;
 /// The header, the stat and the length prefixes of one result.
 const RESULT_BYTES: usize = 9 + STAT_BYTES + 12;
 
-/// An upper bound on a reply, if at most `nodes_max` znodes have to be examined for it. ClickHouse sends the requests of
-/// all its threads on one connection, so a read that no write can carry would delay all of their writes.
+/// An upper bound on a reply, if at most `nodes_max` znodes have to be examined for it. ClickHouse sends the requests
+/// of all its threads on one connection, and a queued read without an estimate would delay all of their writes until it
+/// has been executed.
 pub(in crate::reactor) fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], mut nodes_max: usize) -> Option<usize> {
     let mut bytes = 0;
     for part in operations(op, body) {

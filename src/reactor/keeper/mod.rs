@@ -1,8 +1,8 @@
 //! ClickHouse Keeper's dialect of the client protocol (`keeperExtensions.enabled`).
 //!
-//! A connection speaks the stock protocol until it reads the feature flags below `/keeper`. Those znodes are never stored,
-//! because Java servers would then serve them too. `framing` translates 64-bit xids and trace contexts, `read::keeper` has
-//! the reads, `reply` answers the writes, and `accounting` has the estimates and metrics.
+//! A connection speaks the stock protocol until it reads the feature flags below `/keeper`. Those znodes are never
+//! stored, because Java servers would then serve them too. `framing` translates 64-bit xids and trace contexts,
+//! `read::keeper` has the reads, `reply` answers the writes, and `accounting` has the estimates and metrics.
 
 mod accounting;
 mod framing;

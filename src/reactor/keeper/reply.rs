@@ -1,4 +1,5 @@
-//! Replies to Keeper's writes. The transaction has only stock records, so the opcodes of the results come from the request.
+//! Replies to Keeper's writes. The transaction has only stock records, so the opcodes of the results come from the
+//! request.
 
 use crate::reactor::read::{begin_reply, end_reply};
 use crate::reactor::reply::{put_part, put_write_reply};

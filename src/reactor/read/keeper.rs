@@ -1,5 +1,5 @@
-//! The reads of ClickHouse Keeper: filtered and recursive lists, and its dialect of multiRead. There, an operation may set
-//! a watch, and one that fails keeps its opcode and has no record.
+//! The reads of ClickHouse Keeper: filtered and recursive lists, and its dialect of multiRead. There, an operation may
+//! set a watch, and one that fails keeps its opcode and has no record.
 
 use super::{Failure, Listings, Read, WatchAction, WatchKind};
 use crate::state::tree::{Node, Owner};
@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 /// The most znodes that the recursive lists of one request visit, and the most bytes that they return.
 const RECURSIVE_NODES_MAX: usize = 50_000;
 const RECURSIVE_BYTES_MAX: usize = 4 << 20;
-/// A multiRead starts no further operation once its filters have skipped this many children. Those are not in the reply,
-/// so its size does not bound the work.
+/// A multiRead starts no further operation once its filters have skipped this many children. Those are not in the
+/// reply, so its size does not bound the work.
 const SKIPPED_MAX: usize = 1_000_000;
 /// Exceeding a limit fails the whole request. No operation has this error for another reason.
 const OVER_LIMIT: ErrorCode = ErrorCode::BAD_ARGUMENTS;
@@ -148,7 +148,8 @@ impl Reply<'_, '_> {
         let (_, node) = read.readable(top)?;
         let (top, count_at, mut count) = (top.trim_end_matches('/'), self.out.len(), 0);
         put_length(self.out, 0);
-        // Each parent, with the place in the reply of its path below `top`.
+        // The znodes whose children are still to be listed, each with the range of `out` that holds its path relative
+        // to `top`.
         let mut parents = VecDeque::from([(node, 0..0)]);
         'list: while let Some((parent, below)) = parents.pop_front() {
             for child in parent.children().iter().map(|child| read.tree.node(*child)) {

@@ -26,7 +26,8 @@ pub(crate) struct Safeguards {
     pub is_incomplete: bool,
 }
 
-/// What ACKEPOCH cannot say: its zxid both ranks the learner and selects the sync.
+/// A learner's state from the peer extension. `rank` is the epoch and zxid that discovery compares with the leader's.
+/// ACKEPOCH cannot carry it separately, because its only zxid also selects DIFF, TRUNC or SNAP.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Introduction {
     pub rank: (i64, Zxid),
@@ -50,7 +51,8 @@ impl Packet {
 }
 
 impl Leader {
-    /// The learner has told its rank in the peer extension, and whether it may have acknowledged more.
+    /// Records a learner's [`Introduction`]. `is_incomplete` means that it may have lost transactions that it had
+    /// acknowledged.
     pub(crate) fn introduce(&mut self, link: LinkId, rank: (i64, Zxid), is_incomplete: bool) {
         self.links.entry(link).and_modify(|link| link.introduction = Some(Introduction { rank, is_incomplete }));
     }
@@ -64,13 +66,15 @@ impl Leader {
         matches!(self.phase, Phase::Discovery | Phase::Accepting)
     }
 
-    /// Records that a learner which reports this epoch counts only as a voter without data, if that is so.
+    /// Marks a learner as a voter without data if it reports an epoch of 0 or less, or may have lost acknowledged
+    /// transactions.
     pub(super) fn note_standing(&mut self, link: LinkId, epoch: i64) {
         let link = &self.links[&link];
         let is_incomplete = link.introduction.is_some_and(|it| it.is_incomplete);
         self.empty.extend((is_incomplete || epoch <= 0).then_some(link.member));
         if is_incomplete && self.active.voters.contains(link.member) {
-            // The ensemble exists, so this leader does not found it.
+            // A voter that has lost data proves that the ensemble is not new. Enable the safeguard against voters
+            // without data.
             self.safeguards.newcomers.get_or_insert_default();
         }
     }
