@@ -1,4 +1,4 @@
-//! Generates the key reference in `docs/configuration.md` from the key table, and tests that the page is current.
+//! Generates the key reference in `docs/keys.md` from the key table, and tests that the page is current.
 //! Everything above the marker line is written by hand. To update:
 //! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
@@ -7,14 +7,14 @@ use super::keys::{Applies, Bound, Key, Source};
 use super::table::ENTRIES;
 use super::value::Reading;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/configuration.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/keys.md");
 const MARKER: &str = "<!-- Everything below is generated from src/config/table.rs. -->\n";
 
 fn reference() -> String {
     let mut out = String::new();
     for entries in ENTRIES.chunk_by(|a, b| a.key.topic == b.key.topic) {
         let topic = entries[0].key.topic;
-        out += &format!("\n### {topic}\n\n| Key | Default | Value | Description |\n|---|---|---|---|\n");
+        out += &format!("\n## {topic}\n\n| Key | Default | Value | Description |\n|---|---|---|---|\n");
         for key in entries.iter().map(|entry| &entry.key) {
             out += &row([name(key), default(key), value(key), description(key.doc, key.applies, topic)]);
         }

@@ -3,7 +3,7 @@
 //!
 //! The fields of `Config` are frozen: they are all public, so another one would break callers that build or destructure
 //! it. A new key is a `Key::prop` row in a `methods { .. }` block after its topic, and is read as `config.its_name()`.
-//! Then regenerate `conf/zoo_sample.cfg` and `docs/configuration.md`:
+//! Then regenerate `conf/zoo_sample.cfg` and `docs/keys.md`:
 //! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
 use std::net::IpAddr;

@@ -32,7 +32,7 @@ use phases::Run;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use world::World;
 
-/// How far the injector may go. `docs/development.md` states the budget.
+/// How far the injector may go. `docs/contributing/development.md` states the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultMode {
     /// Within the fault budget: nothing is lost, and the ensemble recovers unattended.

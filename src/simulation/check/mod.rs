@@ -5,7 +5,7 @@
 //! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, `healing` watches members
 //! that have lost data, `forks` has the checks that hold with several histories, `holding` watches held connections,
 //! `report` asks what admin commands ask, and `model` evaluates a finished trace. What clients check for themselves is in
-//! `clients`. Names such as I1 and D1 are those of `docs/invariants.md`.
+//! `clients`. Names such as I1 and D1 are those of `docs/contributing/invariants.md`.
 
 mod files;
 mod forks;

@@ -1,4 +1,4 @@
-//! The fault budget of strict mode, as `docs/development.md` states it: the unharmed voters remain a quorum, and a member whose
+//! The fault budget of strict mode, as `docs/contributing/development.md` states it: the unharmed voters remain a quorum, and a member whose
 //! loss may have left no evidence stays down until no quorum depends on what it has forgotten.
 
 use crate::consensus::zab::{ServerId, Voters};
