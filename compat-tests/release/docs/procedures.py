@@ -13,7 +13,8 @@ MIGRATE = "docs/migrate.md"
 ENSEMBLE = "docs/ensemble.md"
 BACKUP = "docs/backup-restore.md"
 RECOVERY = "docs/disaster-recovery.md"
-PAGES = [README, MIGRATE, ENSEMBLE, BACKUP, RECOVERY]
+TROUBLESHOOTING = "docs/troubleshooting.md"
+PAGES = [README, MIGRATE, ENSEMBLE, BACKUP, RECOVERY, TROUBLESHOOTING]
 
 MEMBERS = ["zk1", "zk2", "zk3"]
 DATA = "/var/lib/zookeeper/version-2"
@@ -235,7 +236,8 @@ def damaged_member(reader: Reader) -> None:
     cli(reader, "create /app/hit flipped-here")
     cli(reader, "create /app/later")
     check_members(reader)
-    reader.follow(RECOVERY, "Free disk space")
+    reader.follow(TROUBLESHOOTING, "Troubleshooting")
+    reader.follow(TROUBLESHOOTING, "The disk is full")
     damage_log(reader, "zk3", "flipped-here")
     reader.follow(RECOVERY, "Repair a member with damaged data")
     check_members(reader)
