@@ -16,7 +16,7 @@ use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, re
 use crate::config::{Config, SystemProperties};
 use crate::disk::fs::FileStream;
 use crate::disk::markers::MemberState;
-use crate::disk::procedures::disaster_recovery::{aside_at, latest_epoch, record_choice};
+use crate::disk::procedures::disaster_recovery::{Survivor, aside_at, latest_epoch, record_choice};
 use crate::disk::restore_placeholder::refuse_unfinished;
 use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, LogReader, Privacy, ReadOptions, RealDisk, SnapshotName,
@@ -156,9 +156,10 @@ fn choose(config: &Config, copied: &HistoryCopy, old: &Dirs, wall_ms: i64) -> Re
     }
     // The zxids must continue above all that a client has seen, and above the version of the configuration.
     let current = i64::from(copied.zxid.epoch());
-    let known =
-        [latest_epoch(&RealDisk, old)?, latest_epoch(&RealDisk, &copied.dirs)?, config.more.ensemble.version >> 32];
-    let state = MemberState::chosen(known.into_iter().fold(current, i64::max), wall_ms, true);
+    let old = Survivor::examine(&RealDisk, old.clone())?;
+    let chosen_ms = old.time_of_choice(copied.replay.tree.last_write_ms(), wall_ms);
+    let known = [old.latest_epoch, latest_epoch(&RealDisk, &copied.dirs)?, config.more.ensemble.version >> 32];
+    let state = MemberState::chosen(known.into_iter().fold(current, i64::max), chosen_ms, true);
     Ok(record_choice(&RealDisk, &copied.dirs, &state, current, true)?)
 }
 

@@ -122,13 +122,19 @@ impl Survivor {
         Journal::commit(disk, &self.dirs, &aside_at(wall_ms), old, Some(source.zxid().0))
     }
 
+    /// When data that was last written at `written_ms` counts as chosen. This host's clock may be behind, or another may
+    /// once have been ahead, but the choice must follow all that the member has seen.
+    pub fn time_of_choice(&self, written_ms: i64, wall_ms: i64) -> i64 {
+        let own_ms = self.current.iter().flat_map(|history| [history.time_ms.unwrap_or(0), history.last_write_ms]);
+        let chosen_ms = self.markers.state.as_ref().map(|state| state.lineage.chosen_ms());
+        wall_ms.max(own_ms.chain(chosen_ms).fold(written_ms, i64::max).saturating_add(1))
+    }
+
     /// The new record, and whether the old one describes the same history.
     fn chosen_state(&self, choice: &Choice<'_>, wall_ms: i64) -> (MemberState, bool) {
         let (source, old) = (choice.source, self.markers.state.clone().unwrap_or_else(|| MemberState::new(0)));
         let is_own = matches!(source, Source::Current(_));
-        // This host's clock may be behind, but the choice follows all that the member has seen.
-        let written_ms = self.current.as_ref().ok().and_then(|history| history.time_ms).unwrap_or(0);
-        let chosen_ms = wall_ms.max(written_ms.max(old.lineage.chosen_ms()).saturating_add(1));
+        let chosen_ms = self.time_of_choice(source.history().map_or(0, |history| history.last_write_ms), wall_ms);
         // Choosing restored data again must not let the other members undo the restore.
         let rolls_back = !is_own || old.phase == Phase::Chosen { rolls_back: true };
         let mut state = MemberState::chosen(choice.accepted_epoch, chosen_ms, rolls_back);
