@@ -8,15 +8,18 @@ RELEASE_PROGRAM is the program of release 23a6941. The arguments and the last li
 
 from __future__ import annotations
 
+import json
 import shutil
 import sys
-from collections.abc import Sequence
+import zlib
+from collections.abc import Callable, Sequence
 from functools import partial
+from pathlib import Path
 
 import scenario
 from deployment import FIVE, OTHERS, THREE, Deployment, Procedure, scenarios
 from healing import flip, newest_log
-from runbooks import LOG_DIR, RECONFIG, remove_by_reconfig
+from runbooks import LOG_DIR, RECONFIG, remove_by_reconfig, try_standalone
 from scenario import Skip, wait_for
 from zk import Client, mode
 
@@ -175,11 +178,56 @@ def restore_beside_a_serving_quorum(servers: Deployment) -> None:
     servers.stop(1)
     servers.add()
     servers.tool(1, command)
-    servers.start(1)
-    servers.expect_guard(1, "foreign_history")
-    servers.stop(1)
-    servers.add()
+    servers.serve(1)
+    assert "restore or recovery on this member is cancelled" in servers.log(1)
+    servers.restart(2)
     choose(servers, 1, saved, command)
+
+
+def edit_record(servers: Deployment, id: int, change: Callable[[dict], None]) -> None:
+    file = servers.files(id) / "memberState"
+    record = json.loads(file.read_text().splitlines()[0])
+    change(record["member"])
+    text = json.dumps(record)
+    file.write_text(f"{text}\n{zlib.crc32(text.encode()):08x}\n")
+
+
+def restore_after_a_clock_error(servers: Deployment) -> None:
+    """An earlier recovery is dated in the future."""
+    servers.deploy()
+    saved = servers.save(1)
+    servers.add()
+    servers.stop()
+    for id in THREE:
+        edit_record(servers, id, lambda member: member["lineage"].update(chosen_ms=2**50))
+    choose(servers, 1, saved, "oxkeeper restore BACKUP ZOO_CFG --replace")
+
+
+def restart_during_a_dispute(servers: Deployment) -> None:
+    """All logs end with a wrong digest of member 3. The others had noticed that before they stopped."""
+    servers.deploy()
+    servers.stop()
+    for id in THREE:
+        file, start, end = Path(newest_log(servers.files(id))), 0, 15
+        log = bytearray(file.read_bytes())
+        while length := int.from_bytes(log[end + 9 : end + 13], "big"):
+            start, end = end + 13, end + 13 + length
+        log[end - 1] ^= 1
+        log[start - 12 : start - 4] = zlib.adler32(log[start:end]).to_bytes(8, "big")
+        file.write_bytes(log)
+        zxid = int.from_bytes(log[start + 12 : start + 20], "big")
+        if id != 3:
+            edit_record(servers, id, partial(dict.update, disputed=[zxid, 3]))
+    servers.serve(*THREE)
+
+
+def two_standalone_runs_without_writes(servers: Deployment) -> None:
+    """The second start writes a snapshot, which hides what the first run's transactions were."""
+    servers.deploy()
+    servers.stop(1)
+    for _ in range(2):
+        try_standalone(servers, 1, writes=False)
+    servers.serve(1)
 
 
 def restore_beside(servers: Deployment, kind: str) -> None:
@@ -236,6 +284,9 @@ PROCEDURES: dict[str, Procedure] = {
     "restore-to-before-a-reconfig": partial(restore_to_a_point, extra=RECONFIG),
     "restore-to-new-hosts": restore_to_new_hosts,
     "restore-beside-a-serving-quorum": restore_beside_a_serving_quorum,
+    "restore-after-a-clock-error": restore_after_a_clock_error,
+    "restart-during-a-dispute": restart_during_a_dispute,
+    "two-standalone-runs-without-writes": two_standalone_runs_without_writes,
     "upgrade-during-recovery": partial(change_during_recovery, before="release", after="ox"),
 }
 for other in "release", "java":

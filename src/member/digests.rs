@@ -58,6 +58,12 @@ pub(super) struct Mismatch {
     pub may_be_foreign: bool,
 }
 
+impl Mismatch {
+    pub fn of_digest(zxid: Zxid, may_be_foreign: bool) -> Self {
+        Mismatch { zxid, is_of_znodes: true, is_of_sessions: false, may_be_foreign }
+    }
+}
+
 /// The result of the last repair in the current role.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Repair {
@@ -97,12 +103,7 @@ impl Digests {
 
     /// The difference from the leader of `epoch`.
     pub fn mismatch(&self, epoch: i64) -> Option<Mismatch> {
-        let at = |zxid: Zxid| Mismatch {
-            zxid,
-            is_of_znodes: true,
-            is_of_sessions: false,
-            may_be_foreign: i64::from(zxid.epoch()) < epoch,
-        };
+        let at = |zxid: Zxid| Mismatch::of_digest(zxid, i64::from(zxid.epoch()) < epoch);
         self.exact.or(self.compared.map(at)).filter(|_| !self.agree())
     }
 

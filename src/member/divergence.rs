@@ -72,6 +72,12 @@ struct Stance {
 }
 
 impl Divergence {
+    /// The state at a start, with the dispute that the state record names.
+    pub fn new(disputed: Option<(i64, ServerId)>) -> Self {
+        let dispute = disputed.map(|(zxid, leader)| Dispute::new(Mismatch::of_digest(Zxid(zxid), false), leader, None));
+        Divergence { dispute, ..Divergence::default() }
+    }
+
     pub fn guard(&self) -> Option<Guard> {
         self.dispute.as_ref().map(|dispute| Guard::Diverged(dispute.mismatch.zxid, dispute.leader))
     }
@@ -149,6 +155,19 @@ impl Divergence {
 }
 
 impl Dispute {
+    fn new(mismatch: Mismatch, leader: ServerId, shuns_until_ms: Option<i64>) -> Self {
+        Dispute {
+            mismatch,
+            leader,
+            verdict: Verdict::Open,
+            has_yielded: false,
+            looking_since_ms: None,
+            shuns_until_ms: shuns_until_ms.unwrap_or(i64::MIN),
+            stance: Stance { is_candidate: false, shuns_leader: shuns_until_ms.is_some() },
+            supporters: BTreeMap::new(),
+        }
+    }
+
     /// Whether waiting cannot show that this member is right.
     fn yields(&self) -> bool {
         matches!(self.verdict, Verdict::Outvoted | Verdict::Tied)
@@ -202,36 +221,31 @@ impl<S: SharedTree> Step<'_, S> {
         let Some(mismatch) = mismatch else { return false };
         // A leader with the extension rebuilds its tree too, and the next sync compares the two before either serves.
         let shuns_until_ms = match (has_extension, &divergence.dispute) {
-            (false, _) => i64::MAX,
-            (true, Some(_)) => now_ms + 2 * times.sync_ms,
-            (true, None) => now_ms,
+            (false, _) => Some(i64::MAX),
+            (true, Some(_)) => Some(now_ms + 2 * times.sync_ms),
+            (true, None) => None,
         };
-        let stance = Stance { is_candidate: false, shuns_leader: now_ms < shuns_until_ms };
-        divergence.dispute = Some(Dispute {
-            mismatch,
-            leader,
-            verdict: Verdict::Open,
-            has_yielded: false,
-            looking_since_ms: None,
-            shuns_until_ms,
-            stance,
-            supporters: BTreeMap::new(),
-        });
+        divergence.dispute = Some(Dispute::new(mismatch, leader, shuns_until_ms));
         if !divergence.is_rebuilt && !mutant::is(Mutant::DisputedTreeLeads) {
             tree.set_fault(format!("it differs from the leader's after {}", mismatch.zxid));
         }
         (quorum.successor, member.ending, member.digests.is_leaving) = (None, None, true);
         self.set_guard(Guard::Diverged(mismatch.zxid, leader));
+        if !mismatch.may_be_foreign && mismatch.zxid.counter() > 0 {
+            self.record_dispute(mismatch.zxid, leader);
+        }
         self.disconnect_all_clients();
         self.end_role_and_pause("this server's data differs from the leader's", times.tick_ms);
         true
     }
 
-    /// The leader's snapshot is about to be installed. Returns why the files must be set aside.
-    pub(super) fn end_divergence_by_snapshot(&mut self) -> Option<String> {
+    /// The leader's snapshot is about to be installed. Returns why the files must be set aside, and whether they may
+    /// be the only copy of acknowledged writes.
+    pub(super) fn end_divergence_by_snapshot(&mut self) -> Option<(String, bool)> {
         let dispute = self.member.quorum().divergence.dispute.take()?;
         self.member.digests.repaired();
-        Some(format!("its digest differed from the leader's after {}", dispute.mismatch.zxid))
+        let Mismatch { zxid, is_of_sessions, .. } = dispute.mismatch;
+        Some((format!("its digest differed from the leader's after {zxid}"), !is_of_sessions))
     }
 
     /// On a leader whose tree no quorum has confirmed: whether this sync could make a learner agree without a comparison.

@@ -178,8 +178,10 @@ impl Quorum {
         Quorum {
             me: membership.me(),
             election,
+            divergence: divergence::Divergence::new(
+                markers.state.as_ref().and_then(|it| it.disputed).filter(|_| loss.is_none()),
+            ),
             healing: healing::Healing::new(markers, loss, tree, &membership),
-            divergence: Default::default(),
             failover: Default::default(),
             reports: voter_reports::VoterReports::new(settings.health),
             disk: Default::default(),

@@ -23,6 +23,11 @@ pub struct MemberState {
     pub acknowledged: i64,
     /// The last transaction before a standalone server was started on the directory; -1 if it found no database.
     pub standalone_after: Option<i64>,
+    /// Up to this zxid, the standalone server's clients have changed no znode. Its snapshots do not show that.
+    pub standalone_idle_until: i64,
+    /// The zxid and the leader of a logged digest that did not fit the tree. That leader may have been wrong, so a start
+    /// that meets this mismatch again lets a quorum decide, and does not take it for damage.
+    pub disputed: Option<(i64, i64)>,
     /// The server lists under which a leader may be serving.
     pub server_lists: Vec<String>,
     /// The voters with which this member has had no contact since they were first listed.
@@ -58,6 +63,8 @@ impl MemberState {
             lineage: Lineage::default(),
             acknowledged: 0,
             standalone_after: None,
+            standalone_idle_until: 0,
+            disputed: None,
             server_lists: Vec::new(),
             never_seen: Vec::new(),
         }

@@ -51,6 +51,9 @@ struct Member {
     phase: Phase,
     lineage: Lineage,
     acknowledged: i64,
+    #[serde(default)]
+    standalone_idle_until: i64,
+    disputed: Option<(i64, i64)>,
 }
 
 impl From<Version1> for MemberState {
@@ -68,12 +71,12 @@ impl From<Version1> for MemberState {
 
 fn split(state: MemberState) -> (Version1, Member) {
     let MemberState { accepted, server_lists, never_seen, standalone_after, .. } = state;
-    let MemberState { server_id, current, phase, lineage, acknowledged, .. } = state;
+    let MemberState { server_id, current, phase, lineage, acknowledged, standalone_idle_until, disputed, .. } = state;
     let had_data = acknowledged > 0 || matches!(phase, Phase::Rejoining | Phase::Replacing(_));
     let is_joining = had_data || phase == Phase::Founding;
     (
         Version1 { accepted, server_lists, never_seen, had_data, standalone_after, is_joining },
-        Member { server_id, current, phase, lineage, acknowledged },
+        Member { server_id, current, phase, lineage, acknowledged, standalone_idle_until, disputed },
     )
 }
 
@@ -92,9 +95,22 @@ pub(super) fn decode_state(bytes: &[u8]) -> Result<(Option<MemberState>, FileNot
     };
     match (base, member) {
         (None, None) => Ok((None, files)),
-        (Some(base), Some(Member { server_id, current, phase, lineage, acknowledged })) => {
-            Ok((Some(MemberState { server_id, current, phase, lineage, acknowledged, ..base.into() }), files))
-        }
+        (
+            Some(base),
+            Some(Member { server_id, current, phase, lineage, acknowledged, standalone_idle_until, disputed }),
+        ) => Ok((
+            Some(MemberState {
+                server_id,
+                current,
+                phase,
+                lineage,
+                acknowledged,
+                standalone_idle_until,
+                disputed,
+                ..base.into()
+            }),
+            files,
+        )),
         _ => Err("a field is missing or invalid".into()),
     }
 }

@@ -154,6 +154,9 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Takes in what a peer knows about this member. Returns whether the standing or the vote may have changed.
     pub(super) fn learn_from(&mut self, from: ServerId, peer: &Summary) -> bool {
+        if peer.serves && self.cancel_choice(from, peer.lineage.chosen_ms()) {
+            return true;
+        }
         let response = self.respond_to_choice(from, peer);
         if response == Some(Response::Inherit) {
             tracing::warn!(from, "the operator has chosen another member's data; this member has all of it and more");
@@ -192,6 +195,28 @@ impl<S: SharedTree> Step<'_, S> {
         true
     }
 
+    /// A quorum serves under `leader`, whose history was chosen at `chosen_ms`. A later choice of this member's data has
+    /// then failed for good. Otherwise the next member that restarts would yield to it, and roll a running ensemble back.
+    pub(super) fn cancel_choice(&mut self, leader: ServerId, chosen_ms: i64) -> bool {
+        let state = &mut self.healing().state;
+        let Phase::Chosen { rolls_back } = state.phase else { return false };
+        if state.lineage.chosen_ms() <= chosen_ms {
+            return false;
+        }
+        tracing::error!(
+            leader,
+            "the restore or recovery on this member is cancelled, because a quorum already serves without it. To replace \
+             the ensemble's data, stop all members, repeat the command, and start this member first"
+        );
+        (state.phase, state.lineage) = (Phase::Rejoining, std::mem::take(&mut state.lineage).chosen_at(0));
+        if rolls_back {
+            // The member joins only a leader that has all of the restored data.
+            self.record_tree_as_committed();
+        }
+        self.save_member_state();
+        true
+    }
+
     /// Returns whether the vote has changed.
     fn demote_standalone_run(&mut self) -> bool {
         self.healing().standalone.as_mut().is_some_and(|run| !std::mem::replace(&mut run.is_outranked, true))
@@ -215,7 +240,8 @@ impl<S: SharedTree> Step<'_, S> {
             None if peer.serves && self.relation_of(peer) != Relation::Contains => Response::Yield,
             Some(rolls_back) if self.member.status.last_epoch_start == Zxid::ZERO => {
                 let lineage = self.own_lineage();
-                let continues = matches!(lineage.relation_to(&peer.lineage), Relation::Contains | Relation::Unknown);
+                // Without proof, this could be the very history that the operator has rejected.
+                let continues = lineage.relation_to(&peer.lineage) == Relation::Contains;
                 let is_ahead = may_lead && rank > peer.rank && continues && lineage.end() > peer.lineage.end();
                 if is_ahead && !rolls_back { Response::Inherit } else { Response::Yield }
             }

@@ -72,7 +72,8 @@ impl<S: SharedTree> Step<'_, S> {
                 self.learn_from(leader, summary);
                 self.conflict_with(leader, summary, is_direct)
             }
-            None => (quorum.healing.state.phase == Phase::Chosen { rolls_back: true })
+            None if is_established && self.cancel_choice(leader, 0) => None,
+            None => (self.healing().state.phase == Phase::Chosen { rolls_back: true })
                 .then_some(Guard::ChoiceIgnored(leader)),
         };
         if let Some(guard) = conflict {
@@ -207,7 +208,7 @@ impl<S: SharedTree> Step<'_, S> {
         if !self.member.settings.self_healing {
             return;
         }
-        let divergence = self.end_divergence_by_snapshot().map(|reason| (reason, true));
+        let divergence = self.end_divergence_by_snapshot();
         self.begin_changes();
         let healing = self.healing();
         let Some((reason, is_only_copy)) = healing.offer.replacement.take().or(divergence) else {
@@ -217,7 +218,7 @@ impl<S: SharedTree> Step<'_, S> {
             healing.state.standalone_after = None;
             return self.save_member_state();
         };
-        (healing.finding, healing.guard) = (None, None);
+        (healing.finding, healing.guard, healing.state.disputed) = (None, None, None);
         (healing.state.phase, healing.state.lineage) = (Phase::Replacing(reason.clone()), Lineage::default());
         healing.commitment.forget();
         healing.repairs += 1;

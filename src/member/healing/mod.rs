@@ -102,7 +102,9 @@ impl Healing {
         if let Some(after) = standalone {
             state.lineage = state.lineage.with_standalone_run(after, tree.digest());
         }
-        let run = |after| StandaloneRun { after, has_writes: tree.last_write() > after, is_outranked: false };
+        let idle_until = Zxid(state.standalone_idle_until);
+        let run =
+            |after| StandaloneRun { after, has_writes: tree.last_write() > idle_until.max(after), is_outranked: false };
         Healing {
             state,
             saved,
@@ -287,6 +289,12 @@ impl<S: SharedTree> Step<'_, S> {
         (healing.peers, healing.refusal, healing.offer) = Default::default();
         (healing.state.phase, healing.guard) = (Phase::Settled, None);
         healing.newcomers = BTreeSet::from_iter(healing.state.never_seen.iter().copied());
+        self.save_member_state();
+    }
+
+    /// The log now holds a digest of `leader` that does not fit this member's tree after `zxid`.
+    pub(super) fn record_dispute(&mut self, zxid: Zxid, leader: ServerId) {
+        self.healing().state.disputed = Some((zxid.0, leader));
         self.save_member_state();
     }
 

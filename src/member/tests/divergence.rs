@@ -129,6 +129,16 @@ fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
 }
 
 #[test]
+fn a_dispute_survives_a_restart() {
+    let (epochs, markers) = disputing(World::extended_follower()).member.persistent_state().unwrap();
+    let setup = Setup::ensemble(&[1, 2, 3], &[]);
+    let mut world = setup.with(|it| (it.tree, it.epochs, it.markers) = (tree_with("/a"), epochs, markers)).start();
+    assert_eq!((own_vote(&world), guard(&world)), ((z(1), 0), Some("diverged")));
+    disputes_too(&mut world, 3, "/a");
+    assert_eq!(own_vote(&world), (z(1), 1));
+}
+
+#[test]
 fn a_non_ascii_path_excuses_a_mismatch_only_under_a_leader_without_the_extension() {
     for (mut world, serves) in [(World::follower(), true), (World::extended_follower(), false)] {
         commit(&mut world, "/é", &tree_with("/?"));

@@ -127,8 +127,11 @@ fn a_member_counts_as_empty_until_its_first_sync_is_complete() {
         assert_eq!(own_vote(&world), (z(9), epoch));
         assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().phase, phase);
 
-        offer_epoch(&mut world, 3);
-        world.leader_sends(kind::DIFF, z(9), &[]);
+        // A stock leader must not count this member yet, so it reports no history and gets a snapshot again.
+        assert_eq!(offer_epoch(&mut world, 3).0, Zxid(-1));
+        world.leader_sends(kind::SNAP, z(9), &[]);
+        world.finish_job(Done::Received(tree_at(z(9))));
+        world.finish_job(Done::Installed);
         world.leader_sends(kind::NEWLEADER, Zxid::new(3, 0), &[]);
         world.peer_closes(world.leader_link());
         assert_eq!(own_vote(&world), (z(9), 3));

@@ -179,11 +179,32 @@ fn a_member_yields_to_a_choice_that_is_newer_than_its_writes() {
 }
 
 #[test]
-fn a_restored_member_does_not_follow_the_history_that_it_rolls_back() {
-    for rolls_back in [false, true] {
+fn a_restored_member_does_not_vote_for_the_history_that_it_rolls_back() {
+    for (rolls_back, candidate) in [(false, 2), (true, 1)] {
         let mut world = member(|state| *state = MemberState::chosen(1, OURS + 1, rolls_back)).start();
-        assert_eq!(offers(&mut world, peer(OURS, &[9])).is_none(), rolls_back);
+        assert_eq!(stands(&mut world, 2, &peer(OURS, &[9])), candidate);
+        assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().phase, Phase::Chosen { rolls_back });
     }
+}
+
+#[test]
+fn a_serving_quorum_cancels_a_choice_for_good() {
+    for (rolls_back, counts, joins) in
+        [(true, [5, 1], true), (true, [4, 1], false), (false, [4, 1], true), (false, [2, 1], false)]
+    {
+        let mut world = member(|state| *state = MemberState::chosen(1, OURS + 1, rolls_back)).start();
+        assert_eq!(offers(&mut world, peer(OURS, &counts)).is_some(), joins);
+        let state = world.member.persistent_state().unwrap().1.state.unwrap();
+        assert_eq!((state.phase, state.lineage.chosen_ms()), (Phase::Rejoining, 0));
+    }
+}
+
+#[test]
+fn a_longer_history_inherits_a_choice_only_with_proof() {
+    let lineage = crate::lineage::Lineage::default().ending_at(z(2)).chosen_at(OURS + 1);
+    let mut world = member(|_| {}).start();
+    stands(&mut world, 2, &Summary { choice: Some(false), lineage, ..peer(OURS, &[2]) });
+    assert_eq!(own_vote(&world), (Zxid::ZERO, -1));
 }
 
 #[test]

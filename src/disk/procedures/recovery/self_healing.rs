@@ -10,6 +10,7 @@ use crate::disk::fs::set_aside::{SUPERSEDED, set_aside};
 use crate::disk::markers::{self, Damage, MemberState, Phase, Record};
 use crate::disk::procedures::{Storage, supersede};
 use crate::disk::{self, Disk, EpochFile, Epochs, Fresh, Recovered, StoreError, Watermark};
+use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 
 /// When the files are loaded.
@@ -155,14 +156,21 @@ impl<D: Disk> Storage<D> {
         })
     }
 
-    /// Brings the record and the epoch files up to date, after a start has loaded usable data that ends at `last`.
-    pub(super) fn note_start(&self, last: Zxid, fresh: Fresh) -> Result<(), StoreError> {
-        let (Storage { disk, dirs, config, .. }, mut repair) = (self, None);
+    /// Whether the member already differed from its leader when it logged the digest of `zxid`.
+    pub(super) fn is_disputed(&self, zxid: Zxid) -> bool {
+        let disputed = self.markers().state.and_then(|state| state.disputed);
+        self.heals() && disputed.is_some_and(|(at, _)| Zxid(at).epoch() == zxid.epoch())
+    }
+
+    /// Brings the record and the epoch files up to date, after a start has loaded usable data.
+    pub(super) fn note_start(&self, tree: &Tree, fresh: Fresh, is_disputed: bool) -> Result<(), StoreError> {
+        let (Storage { disk, dirs, config, .. }, last, mut repair) = (self, tree.zxid(), None);
         self.update_record(|record| {
-            if let Some(state) =
-                record.markers.state.as_mut().filter(|_| disk.is_file(&dirs.snapshots.join(RESET_FILE)))
-            {
-                state.server_lists.clear();
+            if let Some(state) = &mut record.markers.state {
+                state.disputed.take_if(|_| !is_disputed);
+                if disk.is_file(&dirs.snapshots.join(RESET_FILE)) {
+                    state.server_lists.clear();
+                }
             }
             if !config.self_healing_enabled() {
                 return;
@@ -172,8 +180,12 @@ impl<D: Disk> Storage<D> {
             if config.is_quorum() {
                 repair = EpochRepair::plan(disk, dirs, record.markers.state.as_ref(), last);
             } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) {
+                let MemberState { standalone_after: after, standalone_idle_until: idle_until, .. } =
+                    self.member_state(record);
+                if after.is_none() || tree.last_write().0 <= *idle_until {
+                    *idle_until = last.0;
+                }
                 // A new database counts as a write. Otherwise the member would vote with its old epoch and an empty tree.
-                let after = &mut self.member_state(record).standalone_after;
                 *after = Some(if fresh == Fresh::No { after.unwrap_or(last.0) } else { -1 });
             }
             if let Some(EpochRepair { epochs, is_exact }) = repair {

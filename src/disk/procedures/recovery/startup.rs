@@ -95,10 +95,11 @@ impl<D: Disk> Storage<D> {
         let (recovered, is_partial) =
             build(&mut replay, |builder| recover_checked(&self.disk, &self.dirs, &options, builder, check))?;
         report_recovery(&recovered);
+        let is_disputed = !is_partial && replay.diverged_at().is_some_and(|zxid| self.is_disputed(zxid));
         if is_partial {
             // The log ends inside the fuzzy range of the snapshot, where digests cannot agree.
             replay.digest_mismatches = 0;
-        } else {
+        } else if !is_disputed {
             self.check_digests(&replay)?;
         }
         let mut tree = replay.tree;
@@ -116,7 +117,7 @@ impl<D: Disk> Storage<D> {
             digest_mismatches: replay.digest_mismatches as i64,
         };
         if occasion == Occasion::Start {
-            self.note_start(tree.zxid(), recovered.fresh)?;
+            self.note_start(&tree, recovered.fresh, is_disputed)?;
         }
         Ok(Loaded { tree, is_partial, loss: None, recovered, times })
     }
