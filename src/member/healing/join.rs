@@ -77,8 +77,8 @@ impl<S: SharedTree> Step<'_, S> {
                 .then_some(Guard::ChoiceIgnored(leader)),
         };
         if let Some(guard) = conflict {
-            let settings = &self.member.settings;
-            let pause_ms = if is_established { settings.times.tick_ms } else { settings.check_interval_ms };
+            let pause_ms =
+                if is_established { self.member.settings.times.tick_ms } else { self.pause_after_candidate() };
             if is_established {
                 self.stay_apart(guard);
             }

@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct Refusal {
     since_ms: Option<i64>,
+    /// The last pause after refusing a leader that had no quorum yet.
+    pause_ms: i64,
     /// This member no longer votes, because Java members would lose their data if it won an election.
     pub stays_out: bool,
     /// The leaders that had no quorum yet, each with the zxid of its vote.
@@ -151,6 +153,14 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
+    /// Doubles up to a tick, so that a conflict that only the operator can end does not flood the log.
+    pub(super) fn pause_after_candidate(&mut self) -> i64 {
+        let (first_ms, tick_ms) = (self.member.settings.check_interval_ms, self.member.settings.times.tick_ms);
+        let pause_ms = &mut self.healing().refusal.pause_ms;
+        *pause_ms = (2 * *pause_ms).min(tick_ms).max(first_ms);
+        *pause_ms
+    }
+
     /// Unless the leader has a quorum, the other voters may need this member to elect another one.
     fn refuse_leader(&mut self, theirs: String, ours: String, mut pause_ms: i64, stay_out_after_ms: i64) {
         let leader = self.member.role.as_learner().dial.leader;
@@ -160,7 +170,7 @@ impl<S: SharedTree> Step<'_, S> {
             let has_lasted = now_ms - *healing.refusal.since_ms.get_or_insert(now_ms) >= stay_out_after_ms;
             healing.refusal.stays_out |= has_lasted && healing.peers.have_stock_voter();
         } else {
-            pause_ms = self.member.settings.check_interval_ms;
+            pause_ms = self.pause_after_candidate();
         }
         self.end_role_and_pause("it lacks transactions that were committed", pause_ms);
     }
