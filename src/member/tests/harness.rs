@@ -40,6 +40,7 @@ pub struct Setup {
     /// The configuration; `None` for a standalone server.
     pub servers: Option<String>,
     pub reconfig: bool,
+    pub enforce_quota: bool,
     pub local_sessions: bool,
     pub upgrades_sessions: bool,
     pub tree: Tree,
@@ -84,6 +85,7 @@ impl Setup {
             reactor,
             servers: None,
             reconfig: false,
+            enforce_quota: false,
             local_sessions: false,
             upgrades_sessions: false,
             tree: empty_tree(),
@@ -114,7 +116,7 @@ impl Setup {
         let rules = Rules {
             policy: self.reactor.policy.clone(),
             owners: OWNERS,
-            enforce_quota: false,
+            enforce_quota: self.enforce_quota,
             digest: true,
             close_session_paths: true,
             reconfig: self.reconfig,

@@ -170,7 +170,7 @@ fn create(op: OpCode, body: &mut Reader<'_>) -> std::result::Result<(Option<Stri
 }
 
 /// Returns the lower-case name of the `org.apache.zookeeper.CreateMode` with this flag.
-fn create_mode(flags: i32) -> Option<&'static str> {
+pub(super) fn create_mode(flags: i32) -> Option<&'static str> {
     Some(match flags {
         0 => "persistent",
         1 => "ephemeral",

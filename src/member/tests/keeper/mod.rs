@@ -1,5 +1,6 @@
 //! ClickHouse Keeper's dialect. This file has a client for it, and the tests of discovery.
 
+mod accounting;
 mod ensemble;
 mod framing;
 mod reads;
