@@ -22,8 +22,11 @@ fn is_within(path: &[u8], root: &[u8]) -> bool {
     path.strip_prefix(root).is_some_and(|rest| rest.first().is_none_or(|next| *next == b'/'))
 }
 
+/// The empty `parent` is another name of the root.
 fn is_child(path: &[u8], parent: &[u8]) -> bool {
-    path.iter().rposition(|byte| *byte == b'/').is_some_and(|slash| &path[..slash.max(1)] == parent)
+    path.iter()
+        .rposition(|byte| *byte == b'/')
+        .is_some_and(|slash| &path[..slash] == parent || slash == 0 && parent == b"/")
 }
 
 impl Linearizable {
