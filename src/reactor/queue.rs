@@ -284,7 +284,8 @@ impl Connection {
         let (queue, identities) = (&mut self.queue, self.principal.ids().clone());
         queue.read_bytes += QUEUED_BYTES + body.len();
         let (dialect, multi_read) = (self.dialect, MultiReadLimits::DEFAULT);
-        let reply_bytes = reply_bytes(tree, dialect, op, body, &identities) + queue.largest_write;
+        let growth = queue.largest_write.saturating_mul(keeper::growing_results(dialect, op, body)).min(ANY_SIZE);
+        let reply_bytes = reply_bytes(tree, dialect, op, body, &identities) + growth;
         let read =
             WaitingRead { xid, op, body: body.into(), identities, refused, since_ms, reply_bytes, dialect, multi_read };
         queue.entries.push_back(Entry::Read(read));

@@ -38,6 +38,14 @@ pub(in crate::reactor) fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], mut 
     Some(bytes)
 }
 
+/// How many results in a read's reply a write in flight can enlarge. A multiRead may name the same znode many times.
+pub(in crate::reactor) fn growing_results(dialect: Dialect, op: OpCode, body: &[u8]) -> usize {
+    if !dialect.is_keeper_read(op) {
+        return 1;
+    }
+    operations(op, body).flatten().filter(|part| part.op != OpCode::EXISTS).count()
+}
+
 /// As [`count_namespace`], for a connection of any dialect.
 pub(in crate::reactor) fn count_namespaces(
     dialect: Dialect,

@@ -9,7 +9,7 @@ mod framing;
 pub(crate) mod fuzz;
 mod reply;
 
-pub(super) use accounting::{count_namespaces, reply_bytes};
+pub(super) use accounting::{count_namespaces, growing_results, reply_bytes};
 pub(super) use framing::{Framing, handshake_length};
 pub(crate) use reply::put_reply;
 

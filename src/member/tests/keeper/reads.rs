@@ -98,3 +98,28 @@ fn a_read_that_reaches_a_linearizable_prefix_waits_for_a_sync() {
         assert_eq!(turn.submissions.len(), usize::from(syncs), "{op}");
     }
 }
+
+#[test]
+fn the_empty_path_lists_the_root_and_so_reaches_a_linearizable_child() {
+    let (op, record) = on(OpCode::LIST_WITH_DATA, "", &[0, 0, 1, 1]);
+    let ((mut world, a), mut turn) = (with_nodes(&["/locks"]), Turn::default());
+    assert_eq!(names(&world.call(a, (op, record.clone()))), ["zookeeper", "locks"]);
+    world.reactors[0].linearizable = Linearizable::new(&["/locks".into()]);
+    world.react(0, Some((a.number, &request(1, op, &Raw(record)))), &mut turn);
+    assert_eq!(turn.submissions.len(), 1);
+}
+
+/// The member core would build the whole reply while it holds the tree's write lock.
+#[test]
+fn bounded_no_write_carries_a_multi_read_that_an_earlier_write_makes_large() {
+    let (mut world, a) = with_nodes(&["/a"]);
+    world.set(a, 1, "/a", &[0; 10_000]);
+    world.post(a, 2, batch(OpCode::MULTI_READ, vec![on(OpCode::GET_DATA, "/a", &[0]); 500]));
+    world.post(a, 3, create("/b"));
+    assert_eq!(world.unlogged.len(), 1);
+    world.settle();
+    assert_eq!(world.results(a)[..2], [(1, OK), (2, OK)]);
+    world.turn(0, Some((a.number, &[])));
+    world.settle();
+    assert!(world.has_node("/b"));
+}
