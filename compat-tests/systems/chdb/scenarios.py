@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -246,11 +247,30 @@ def limits(kinds):
     return "the session survives an oversize request, and a large subtree is removed in steps"
 
 
+def history(kinds):
+    with started(kinds) as (ensemble, _), ClickHouse(ensemble, 1, use_xid_64=1) as clickhouse:
+        session = int(clickhouse.session())
+        for query in (replicated("r1"), replicated("r2"), "DROP TABLE r1 SYNC", "DROP TABLE r2 SYNC"):
+            clickhouse.query(query)
+        command = [shlex.split(scenario.COMMANDS["ox"])[0], "history", "/tables", f"{ensemble.folder}/1/zoo.cfg"]
+        lines = subprocess.check_output(command, text=True, timeout=60).splitlines()
+    # A createIfNotExists without effect must not appear, and a removeRecursive must appear for each znode.
+    znodes = set()
+    for line in lines:
+        _, _, author, operation, path, *_ = line.split()
+        assert int(author, 16) == session and (path in znodes) == (operation != "create"), line
+        if operation in ("create", "delete"):
+            znodes ^= {path}
+    assert znodes == {"/tables"} and len(lines) > 100, (znodes, len(lines))
+    return f"{len(lines)} changes add up to the tree"
+
+
 if __name__ == "__main__":
     scenario.SCENARIOS = [
         ("same-as-java", same_as_java, scenario.OX3),
         ("java-leads", java_leads, {1: "ox", 2: "java", 3: "ox"}),
         ("secured", secured, scenario.OX3),
         ("limits", limits, scenario.OX3),
+        ("history", history, scenario.OX3),
     ]
     sys.exit(scenario.main())
