@@ -26,7 +26,8 @@ pub struct MemberState {
     /// Up to this zxid, the standalone server's clients have changed no znode. Its snapshots do not show that.
     pub standalone_idle_until: i64,
     /// The zxid and the leader of a logged digest that did not fit the tree. That leader may have been wrong, so a start
-    /// that meets this mismatch again lets a quorum decide, and does not take it for damage.
+    /// that meets this mismatch again lets a quorum decide, and does not take it for damage. The leader is -1 if
+    /// it is not known.
     pub disputed: Option<(i64, i64)>,
     /// The server lists under which a leader may be serving.
     pub server_lists: Vec<String>,
@@ -112,4 +113,36 @@ impl Committed {
 pub struct Markers {
     pub state: Option<MemberState>,
     pub committed: Committed,
+}
+
+impl Markers {
+    /// The value for [`MemberState::disputed`], if a leader's wrong digest may explain a mismatch in the log at `zxid`.
+    /// That is also so if the member stopped before it had compared that transaction of its last leader.
+    pub(crate) fn dispute_at(&self, zxid: Zxid) -> Option<(i64, i64)> {
+        let state = self.state.as_ref()?;
+        let is_uncompared =
+            *state.accepted.end() == i64::from(zxid.epoch()) && (1..zxid.0).contains(&self.committed.zxid);
+        state.disputed.filter(|(at, _)| Zxid(*at).epoch() == zxid.epoch()).or(is_uncompared.then_some((zxid.0, -1)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mismatch_is_damage_unless_the_last_leader_may_have_caused_it() {
+        let z = |counter| Zxid::new(2, counter).0;
+        for (accepted, committed, disputed, expected) in [
+            (2, z(4), None, Some((z(5), -1))),
+            (3, z(5), Some((z(5), 1)), Some((z(5), 1))),
+            (2, z(5), None, None),
+            (2, 0, None, None),
+            (3, z(4), Some((Zxid::new(1, 5).0, 1)), None),
+        ] {
+            let state = Some(MemberState { disputed, ..MemberState::new(accepted) });
+            let markers = Markers { state, committed: Committed { zxid: committed, ..Committed::default() } };
+            assert_eq!(markers.dispute_at(Zxid(z(5))), expected);
+        }
+    }
 }

@@ -107,6 +107,9 @@ impl<S: SharedTree> Step<'_, S> {
         if is_busy && !is_last || !member.is_in_epoch() || !member.digests.agree() || member.is_tree_ahead {
             return;
         }
+        if self.has_faulty_tree() {
+            return;
+        }
         self.progress_reported(&self.member.voters_progress());
         self.record_tree_as_committed();
     }

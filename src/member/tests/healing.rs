@@ -127,8 +127,8 @@ fn a_member_counts_as_empty_until_its_first_sync_is_complete() {
         assert_eq!(own_vote(&world), (z(9), epoch));
         assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().phase, phase);
 
-        // A stock leader must not count this member yet, so it reports no history and gets a snapshot again.
-        assert_eq!(offer_epoch(&mut world, 3).0, Zxid(-1));
+        // A rejoining member reports no history to a stock leader, which must not count it yet.
+        assert_eq!(offer_epoch(&mut world, 3).0, if phase == Phase::Rejoining { Zxid(-1) } else { z(9) });
         world.leader_sends(kind::SNAP, z(9), &[]);
         world.finish_job(Done::Received(tree_at(z(9))));
         world.finish_job(Done::Installed);
