@@ -1,7 +1,7 @@
 //! Control of the allocator. It has no effect in a program that embeds the server and uses another one.
 
 use std::sync::Mutex;
-use tikv_jemalloc_ctl::{Access, AsName, arenas};
+use tikv_jemalloc_ctl::{Access, Name, arenas};
 
 /// Returns freed memory to the kernel. Otherwise it stays for a while in the arena of the thread that allocated it,
 /// where a thread with another arena cannot use it.
@@ -15,8 +15,11 @@ pub fn release_freed() {
     }
 }
 
+#[expect(unsafe_code)]
 fn purge(arena: u32) -> tikv_jemalloc_ctl::Result<()> {
     let key = format!("arena.{arena}.dirty_decay_ms\0");
-    let usual_ms: isize = key.name().read()?;
-    [0, usual_ms].into_iter().try_for_each(|decay_ms| key.name().write(decay_ms))
+    // SAFETY: jemalloc(3) documents this setting as a `ssize_t`, and validates what is written to it.
+    let decay = unsafe { Name::<isize>::new(key.as_bytes()) }?;
+    let usual_ms = decay.read()?;
+    [0, usual_ms].into_iter().try_for_each(|decay_ms| decay.write(decay_ms))
 }
