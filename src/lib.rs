@@ -93,8 +93,8 @@ pub use {
 #[cfg(not(simulator_only))]
 #[doc(hidden)]
 pub use {
-    commands::command_line::run as run_command_line, os::systemd, security::kerberos::fuzz_logins,
-    telemetry::log_output,
+    commands::command_line::run as run_command_line, os::platform::raise_open_file_limit, os::systemd,
+    security::kerberos::fuzz_logins, telemetry::log_output,
 };
 
 #[doc(hidden)]

@@ -2,8 +2,8 @@
 
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::server::{Server, ServerError};
-use oxkeeper::{log_output, systemd};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use oxkeeper::{log_output, raise_open_file_limit, systemd};
+use rustix::process::{Resource, getrlimit};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -107,15 +107,6 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
     }
 }
 
-/// Raises the open file limit to the hard limit, as a JVM does (`MaxFDLimit`). A shell's default is 1024, and each
-/// client connection needs one descriptor.
-fn raise_open_file_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::warn!(%error, "cannot raise the open file limit (ulimit -n); each client connection needs one descriptor");
-    }
-}
-
 /// How long a shutdown waits for the disk. systemd and Kubernetes kill the process after 30 s.
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 
@@ -180,6 +171,7 @@ fn run(server: Server, shutdown: &Shutdown) -> Result<u8, ServerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::process::{Rlimit, setrlimit};
     use std::os::unix::ffi::OsStringExt;
 
     #[test]

@@ -16,10 +16,11 @@ const RULES: &[(&str, &str)] = &[
     ("wire::proto", "wire::jute"),
     ("lineage", "wire"),
     ("config", "wire"),
+    ("os::platform", ""),
     ("os", "config"),
     ("policy::guard", "wire"),
     ("policy::throttle", "wire"),
-    ("disk::fs", "mutant wire config"),
+    ("disk::fs", "mutant wire config os::platform"),
     ("disk::format", "mutant wire lineage disk::fs"),
     // The items that disk/mod.rs re-exports. None of them depends on the tree or on consensus.
     ("disk", "disk::fs disk::format"),
@@ -31,7 +32,7 @@ const RULES: &[(&str, &str)] = &[
     ("telemetry::audit", "wire"),
     ("telemetry::metrics", "wire"),
     ("telemetry::talkers", "wire"),
-    ("telemetry::admin", "wire security::auth telemetry::metrics telemetry::talkers"),
+    ("telemetry::admin", "wire os::platform security::auth telemetry::metrics telemetry::talkers"),
     ("telemetry::log_filter", ""),
     ("telemetry::log_queue", ""),
     ("telemetry::log_output", "telemetry::log_queue"),
@@ -56,8 +57,8 @@ const RULES: &[(&str, &str)] = &[
     ("server", "mutant wire config os policy security disk telemetry consensus survey state reactor member"),
     ("simulation", "mutant wire config policy security::auth disk telemetry consensus state reactor member"),
     ("commands::terminal", "wire::printable"),
-    ("commands::output_file", "disk"),
-    ("commands::bench", "wire config client"),
+    ("commands::output_file", "os::platform disk"),
+    ("commands::bench", "wire config os::platform client"),
     ("commands::subtree", "wire client"),
     (
         "commands::cli",
@@ -73,7 +74,7 @@ const RULES: &[(&str, &str)] = &[
     (
         "commands::tools",
         "wire config disk telemetry::admin consensus::membership state server commands::terminal client security \
-         telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect",
+         telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect os::platform",
     ),
     (
         "commands::ensemble",
@@ -164,6 +165,15 @@ fn purity_violations(module: &Module) -> Vec<String> {
 #[test]
 fn pure_modules_use_no_io_clock_thread_lock_or_randomness() {
     assert_none(modules().iter().filter(|module| is_in(&module.path, PURE)).flat_map(purity_violations));
+}
+
+#[test]
+fn only_the_platform_module_depends_on_the_operating_system() {
+    assert_none(modules().iter().filter(|module| !is_in(&module.path, "os::platform")).flat_map(|module| {
+        let words = ["target_os", "os::linux", "\"/proc", "\"/sys/", "process::nice"].into_iter();
+        let found = words.filter(|word| module.text().contains(word));
+        found.map(|word| format!("{}: {word} belongs in os::platform", module.file.display()))
+    }));
 }
 
 /// The import cycles between the direct submodules of `server`, as the imports that are part of one.

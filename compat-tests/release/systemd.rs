@@ -1,5 +1,6 @@
 //! The server tells systemd when it has loaded its data and when it stops (`Type=notify` in conf/oxkeeper.service).
 
+#![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used)]
 
 use rustix::process::{Pid, Signal, kill_process};

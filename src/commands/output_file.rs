@@ -7,6 +7,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt
 use std::path::{Path, PathBuf};
 
 use crate::disk::{Disk, Privacy, RealDisk, folder_of};
+use crate::os::platform;
 
 /// The longest chain of symbolic links that Linux follows.
 const LINKS_MAX: usize = 40;
@@ -76,7 +77,7 @@ impl OutputFile {
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.file.flush()?;
         let Some((temporary, target)) = &self.rename else { return Ok(()) };
-        self.file.get_ref().sync_all()?;
+        platform::sync_all(self.file.get_ref())?;
         fs::rename(temporary, target)?;
         let dir = folder_of(target);
         self.rename = None;
@@ -113,7 +114,7 @@ fn follow_links(path: &Path) -> io::Result<Option<PathBuf>> {
     let mut path = path.to_owned();
     for _ in 0..=LINKS_MAX {
         let dir = folder_of(&path).canonicalize()?;
-        if dir.starts_with("/proc") || dir.starts_with("/dev/fd") {
+        if platform::has_descriptors(&dir) {
             return Ok(None);
         }
         if !path.is_symlink() {

@@ -6,6 +6,7 @@ pub mod clock;
 pub(crate) mod http_client;
 pub(crate) mod log_limit;
 pub mod memory;
+pub(crate) mod platform;
 pub(crate) mod resolver;
 pub mod signals;
 pub mod systemd;

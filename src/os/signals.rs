@@ -1,6 +1,6 @@
 //! Signal handling: the signals that stop the process, and SIGQUIT, which asks a JVM for a thread dump.
 //!
-//! Must not depend on any other module.
+//! Must not depend on any module but `platform`.
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -9,8 +9,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// a signal that was ignored at startup stays ignored, because `nohup` and shells protect background processes that
 /// way. Fails if the runtime or a signal handler cannot be created.
 pub fn wait() -> std::io::Result<u8> {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let listen = |kind: SignalKind| match is_ignored(&status, kind) {
+    let listen = |kind: SignalKind| match super::platform::ignores_signal(kind) {
         true => Ok(None),
         false => signal(kind).map(Some),
     };
@@ -50,30 +49,5 @@ async fn received(signal: &mut Option<Signal>) {
     match signal {
         Some(signal) => drop(signal.recv().await),
         None => std::future::pending().await,
-    }
-}
-
-/// Whether a process with this `/proc/self/status` ignores a signal. Signal n is bit n - 1 of `SigIgn`.
-fn is_ignored(status: &str, kind: SignalKind) -> bool {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    mask >> (kind.as_raw_value() - 1) & 1 == 1
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn signals_that_were_ignored_at_the_start_are_known() {
-        let ignored = |status| {
-            [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()]
-                .map(|kind| is_ignored(status, kind))
-        };
-        // The masks under `nohup`, and in a background job of a script.
-        assert_eq!(ignored("Name:\tx\nSigBlk:\tffffffffffffffff\nSigIgn:\t0000000000001001\n"), [true, false, false]);
-        assert_eq!(ignored("SigIgn:\t0000000000000006\nSigCgt:\t0000000000004001\n"), [false, true, false]);
-        assert_eq!(ignored("SigIgn:\tffffffffffffffff"), [true; 3]);
-        assert_eq!((ignored(""), ignored("SigIgn:\tnonsense")), ([false; 3], [false; 3]), "a system without /proc");
     }
 }

@@ -1,6 +1,6 @@
 //! Reports the state of the service to systemd.
 //!
-//! Must not depend on any other module.
+//! Must not depend on any module but `platform`.
 
 /// Reports a state to systemd as sd_notify(3) does, if the unit asks for that.
 pub fn notify(state: &str) {
@@ -12,15 +12,8 @@ pub fn notify(state: &str) {
 
 /// `socket` is a path, or on Linux an abstract name after `@`.
 fn send_datagram(socket: &std::ffi::OsStr, text: &str) -> std::io::Result<usize> {
-    #[cfg(target_os = "linux")]
-    use std::os::linux::net::SocketAddrExt;
-    use std::os::unix::net::{SocketAddr, UnixDatagram};
-    let address = match socket.as_encoded_bytes().strip_prefix(b"@") {
-        #[cfg(target_os = "linux")]
-        Some(name) => SocketAddr::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(socket)?,
-    };
-    let sender = UnixDatagram::unbound()?;
+    let address = super::platform::unix_address(socket)?;
+    let sender = std::os::unix::net::UnixDatagram::unbound()?;
     sender.set_write_timeout(Some(NOTIFY_TIMEOUT))?;
     sender.send_to_addr(text.as_bytes(), &address)
 }

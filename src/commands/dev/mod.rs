@@ -84,16 +84,7 @@ impl StartError {
 /// Makes a server that `oxkeeper dev` started exit when its parent does, even if the parent is killed. Call it first in
 /// the server's process. It has no effect in other processes.
 pub fn end_with_parent() {
-    let Ok(parent) = std::env::var(member::PARENT) else { return };
-    #[cfg(target_os = "linux")]
-    {
-        use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-        let registered = set_parent_process_death_signal(Some(Signal::TERM));
-        let is_parent_alive = getppid().is_some_and(|pid| pid.as_raw_nonzero().to_string() == parent);
-        if registered.is_ok() && !is_parent_alive {
-            // The parent exited before the parent-death signal was set.
-            std::process::exit(143);
-        }
+    if let Some(parent) = std::env::var(member::PARENT).ok().and_then(|parent| parent.parse().ok()) {
+        crate::os::platform::terminate_with_parent(parent);
     }
-    let _ = parent;
 }

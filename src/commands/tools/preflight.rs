@@ -17,6 +17,7 @@ use super::log_check::{Finding, Level};
 use super::output::{Failure, Output};
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
+use crate::os::platform;
 use crate::server::{DataSummary, dry_run_recovery, dry_run_settings};
 use crate::wire::printable;
 use for_java::Release;
@@ -176,11 +177,10 @@ fn own_properties(file: &Path, properties: &[String]) -> SystemProperties {
 /// The settings that the running Java server has from its command line and environment, and Oxkeeper would lack.
 fn java_differences(file: &Path, config: &Config, system: &SystemProperties, dirs: &Dirs) -> Vec<Finding> {
     let Some((pid, arguments)) = process_scan::apache_process(dirs) else { return Vec::new() };
-    let environment = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-    let environment = String::from_utf8_lossy(&environment);
+    let environment = platform::environment(pid);
     // The JVM reads these itself; zkServer.sh has put the other variables on the command line.
     let variable = |name: &str| {
-        let value = environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
+        let value = environment.iter().find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
         value.filter(|_| name.ends_with("_OPTIONS")).map(str::to_owned)
     };
     let (java, _) = SystemProperties::collect(arguments, "SERVER_JVMFLAGS", variable);

@@ -1,16 +1,12 @@
-//! Scans `/proc` for other processes that use the data directories, as far as this user may inspect them. Apache
+//! Looks for other processes that use the data directories, as far as this user may inspect them. Apache
 //! ZooKeeper takes no lock, so its directories are identified from its command line, configuration and open files.
 
-use std::fs::{self, File};
-use std::io::Read;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::dirs::Dirs;
 use crate::config::Properties;
-
-/// The most bytes that are read of a command line or configuration file.
-const TEXT_MAX: u64 = 1 << 20;
+use crate::os::platform::{self, command_line, identity, processes, small_file};
+pub(crate) use crate::os::platform::{listener, runs_as_root};
 
 /// Describes a running Apache ZooKeeper server that is configured for one of the directories, if there is one.
 pub fn apache_server(dirs: &Dirs) -> Option<String> {
@@ -26,8 +22,8 @@ pub fn apache_server(dirs: &Dirs) -> Option<String> {
 /// Describes a process that has a file in the directories open for writing, if there is one. Readers, such as tools,
 /// are ignored.
 pub fn writer(dirs: &Dirs) -> Option<String> {
-    let matcher = DirectoryMatcher::new(dirs);
-    processes().find_map(|pid| Some(format!("process {pid} has {} open", matcher.open_file(pid)?.display())))
+    let (pid, file) = platform::writer(&[&dirs.snapshots, &dirs.logs])?;
+    Some(format!("process {pid} has {} open", file.display()))
 }
 
 /// Whether a process runs Apache ZooKeeper or Oxkeeper.
@@ -35,13 +31,6 @@ pub fn is_server(pid: u32) -> bool {
     command_line(pid).is_some_and(|arguments| {
         arguments.iter().any(|argument| is_server_class(argument) || argument.contains("oxkeeper"))
     })
-}
-
-/// Whether a process has the effective user id 0. The owner of its /proc entries does not tell, because root also owns
-/// those of a process that cannot be dumped.
-pub(crate) fn runs_as_root(pid: u32) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    status.lines().find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().nth(1)) == Some("0")
 }
 
 /// The id and the command line of the Apache ZooKeeper server that is configured for these directories.
@@ -55,42 +44,9 @@ pub(crate) fn command_lines() -> impl Iterator<Item = (u32, Vec<String>)> {
     processes().filter_map(|pid| Some((pid, command_line(pid)?)))
 }
 
-/// The process that listens on a TCP port, if this user may inspect it.
-pub(crate) fn listener(port: u16) -> Option<u32> {
-    const LISTEN: &str = "0A";
-    let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default());
-    let sockets = tables.iter().flat_map(|table| table.lines()).filter_map(|line| {
-        let fields: Vec<_> = line.split_whitespace().collect();
-        let listens = fields.get(1)?.ends_with(&format!(":{port:04X}")) && *fields.get(3)? == LISTEN;
-        fields.get(9).filter(|_| listens).map(|inode| PathBuf::from(format!("socket:[{inode}]")))
-    });
-    let sockets: Vec<_> = sockets.collect();
-    processes().find(|pid| {
-        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|target| sockets.contains(&target)))
-    })
-}
-
-/// The ids of all processes except this one.
-fn processes() -> impl Iterator<Item = u32> {
-    let names = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.file_name());
-    names.filter_map(|name| name.to_str()?.parse().ok()).filter(|pid| *pid != std::process::id())
-}
-
 /// A process, its parent, and so on.
 fn lineage(pid: u32) -> impl Iterator<Item = u32> {
-    let parent = |pid: &u32| {
-        let status = small_file(Path::new(&format!("/proc/{pid}/status")))?;
-        let status = String::from_utf8_lossy(&status);
-        status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok().filter(|parent| *parent > 0)
-    };
-    std::iter::successors(Some(pid), parent)
-}
-
-/// The device and inode of a file or directory. Paths cannot be compared, because in a container the same path may name
-/// another directory.
-fn identity(path: &Path) -> Option<(u64, u64)> {
-    fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+    std::iter::successors(Some(pid), |pid| platform::parent(*pid))
 }
 
 struct DirectoryMatcher<'a> {
@@ -102,29 +58,11 @@ impl<'a> DirectoryMatcher<'a> {
         DirectoryMatcher { directories: [&dirs.snapshots, &dirs.logs] }
     }
 
-    fn open_file(&self, pid: u32) -> Option<PathBuf> {
-        for entry in fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten() {
-            let Ok(target) = fs::read_link(entry.path()) else { continue };
-            let (Some(name), true) = (target.file_name(), target.is_absolute()) else { continue };
-            let ours = self.directories.iter().filter_map(|directory| identity(&directory.join(name)));
-            if ours.into_iter().any(|file| Some(file) == identity(&entry.path()))
-                && writes(pid, &entry.file_name().to_string_lossy())
-            {
-                return Some(target);
-            }
-        }
-        None
-    }
-
     fn configured_for(&self, pid: u32) -> Option<String> {
         let command = command_line(pid)?;
         let class = command.iter().position(|argument| is_server_class(argument))?;
         let arguments = &command[class + 1..];
-        // Resolves a path against the root and the working directory of that process.
-        let resolve = |path: &str| match path.strip_prefix('/') {
-            Some(path) => Path::new(&format!("/proc/{pid}/root")).join(path),
-            None => Path::new(&format!("/proc/{pid}/cwd")).join(path),
-        };
+        let resolve = |path: &str| platform::path_as_seen_by(pid, path);
         let names = |dir: &str| {
             let named = identity(&resolve(dir).join("version-2"));
             named.is_some() && self.directories.iter().any(|directory| identity(directory) == named)
@@ -140,35 +78,15 @@ impl<'a> DirectoryMatcher<'a> {
     }
 }
 
-fn writes(pid: u32, descriptor: &str) -> bool {
-    let info = small_file(Path::new(&format!("/proc/{pid}/fdinfo/{descriptor}"))).unwrap_or_default();
-    let info = String::from_utf8_lossy(&info);
-    let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
-    // The flags are octal. The lowest two bits are the access mode, 0 for read-only. Unreadable flags count as writing.
-    flags.and_then(|flags| u32::from_str_radix(flags.trim(), 8).ok()).is_none_or(|flags| flags & 3 != 0)
-}
-
 fn is_server_class(argument: &str) -> bool {
     matches!(argument.rsplit('.').next(), Some("QuorumPeerMain" | "ZooKeeperServerMain"))
-}
-
-fn command_line(pid: u32) -> Option<Vec<String>> {
-    let text = small_file(Path::new(&format!("/proc/{pid}/cmdline")))?;
-    Some(
-        String::from_utf8_lossy(&text).split('\0').filter(|argument| !argument.is_empty()).map(str::to_owned).collect(),
-    )
-}
-
-fn small_file(path: &Path) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path).ok()?.take(TEXT_MAX).read_to_end(&mut bytes).ok()?;
-    Some(bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::disk::FolderLock;
+    use std::fs;
     use std::io::BufRead;
     use std::process::{Command, Stdio};
 

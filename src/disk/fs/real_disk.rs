@@ -7,12 +7,7 @@ use std::path::Path;
 use std::sync::Once;
 
 use super::{Disk, DiskFile};
-
-/// The `statfs(2)` types of the file systems whose direct writes are known to be durable.
-#[cfg(target_os = "linux")]
-const EXT4: u64 = 0xEF53;
-#[cfg(target_os = "linux")]
-const XFS: u64 = 0x5846_5342;
+use crate::os::platform;
 
 /// The machine's file system.
 #[derive(Debug, Clone, Copy, Default)]
@@ -48,30 +43,16 @@ impl Disk for RealDisk {
         File::open(path)
     }
 
-    #[cfg(target_os = "linux")]
     fn open_uncached(&self, path: &Path) -> io::Result<File> {
-        OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits() as i32).open(path)
+        platform::open_uncached(path)
     }
 
     fn open_write(&self, path: &Path) -> io::Result<File> {
         OpenOptions::new().read(true).write(true).open(path)
     }
 
-    #[cfg(target_os = "linux")]
     fn open_durable(&self, path: &Path) -> io::Result<File> {
-        use rustix::fs::OFlags;
-        let flags = OFlags::DIRECT | OFlags::DSYNC;
-        let file = OpenOptions::new().write(true).custom_flags(flags.bits() as i32).open(path)?;
-        // Other file systems may accept the flags without making the writes durable.
-        match rustix::fs::fstatfs(&file)?.f_type as u64 {
-            EXT4 | XFS => Ok(file),
-            _ => Err(io::ErrorKind::Unsupported.into()),
-        }
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    fn open_durable(&self, _path: &Path) -> io::Result<File> {
-        Err(io::ErrorKind::Unsupported.into())
+        platform::open_durable(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -113,7 +94,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        match File::open(dir)?.sync_all() {
+        match platform::sync_all(&File::open(dir)?) {
             // vboxsf and some other file systems can fsync only files. There is no alternative, and Apache ZooKeeper
             // never fsyncs a directory.
             Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
@@ -158,23 +139,11 @@ impl DiskFile for File {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        File::sync_data(self)
+        platform::sync_data(self)
     }
 
-    #[cfg(target_os = "linux")]
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        match rustix::fs::seek(self, rustix::fs::SeekFrom::Data(offset)) {
-            Ok(position) => Ok(Some(position)),
-            Err(rustix::io::Errno::NXIO) => Ok(None),
-            // The file system does not support `SEEK_DATA`.
-            Err(rustix::io::Errno::INVAL | rustix::io::Errno::OPNOTSUPP) => Ok(Some(offset)),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        Ok(Some(offset))
+        platform::next_data(self, offset)
     }
 }
 

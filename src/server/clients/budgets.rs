@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::disk::procedures::free_superseded;
 use crate::disk::{Dirs, Disk, RealDisk};
 use crate::os::clock::Clock;
+use crate::os::platform;
 use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
 use crate::server::ServerError;
 use crate::server::driver::Driver;
@@ -76,7 +77,7 @@ impl Latest {
         let free = |dir| RealDisk.free_space(dir).ok();
         let free = free(&dirs.snapshots).zip(free(&dirs.logs)).map(|(one, other)| one.min(other));
         Latest {
-            memory: resident().map(|bytes| bytes.saturating_sub(spare() + vacant)).or(self.memory),
+            memory: platform::resident_bytes().map(|bytes| bytes.saturating_sub(spare() + vacant)).or(self.memory),
             disk: sizes.map(|sizes| sizes.snapshots + sizes.logs).or(self.disk),
             free: free.or(self.free),
         }
@@ -125,13 +126,6 @@ fn advice(shortage: Shortage) -> &'static str {
         }
         Shortage::Reserve => "writes that add data are refused until the disk has more free space (diskReserveInMb)",
     }
-}
-
-/// The resident set size of this process in bytes, if the operating system reports it.
-fn resident() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
 }
 
 /// Bytes of resident pages that the allocator keeps empty for reuse. If they counted as used, deleting znodes would not
@@ -258,7 +252,7 @@ mod tests {
 
     #[test]
     fn this_process_has_memory() {
-        assert!(resident() > Some(1 << 20));
+        assert!(platform::resident_bytes() > Some(1 << 20));
     }
 
     #[test]

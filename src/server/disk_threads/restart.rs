@@ -6,9 +6,9 @@ use crate::config::Config;
 use crate::disk::procedures::REBUILD_TREE;
 use crate::disk::{Dirs, FolderLock, StoreError};
 use crate::os::clock::Clock;
+use crate::os::platform;
 use crate::server::ServerError;
 use crate::telemetry::log_output;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// The environment variable that makes the restarted process wait for disk space. Its value names the failed operation.
@@ -22,7 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// the exec fails.
 pub fn start_over(error: &ServerError) {
     use std::os::unix::process::CommandExt;
-    let Ok(program) = std::env::current_exe().map(executable_path) else { return };
+    let Ok(program) = std::env::current_exe().map(platform::executable_path) else { return };
     let mut arguments = std::env::args_os();
     let mut command = std::process::Command::new(program);
     command.arg0(arguments.next().unwrap_or_default()).args(arguments).env_remove(DISK_WAS_FULL);
@@ -88,26 +88,8 @@ fn volume_bytes(dirs: &Dirs) -> u64 {
     sizes.map(|size| size.f_blocks.saturating_mul(size.f_frsize)).min().unwrap_or(u64::MAX)
 }
 
-/// The path to execute. If an upgrade has replaced the binary, Linux still provides the running one in `/proc`.
-fn executable_path(program: PathBuf) -> PathBuf {
-    if program.exists() { program } else { Path::new("/proc/self/exe").into() }
-}
-
 /// Restarts or exits the process. For threads that cannot return their error, because no other thread joins them.
 pub(in crate::server) fn restart_or_exit(error: &ServerError) -> ! {
     start_over(error);
     log_output::exit(error.exit_code())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_program_that_was_replaced_can_start_again() {
-        let program = std::env::current_exe().unwrap();
-        assert_eq!(executable_path(program.clone()), program);
-        let replaced = PathBuf::from(format!("{} (deleted)", program.display()));
-        assert_eq!(executable_path(replaced).canonicalize().unwrap(), program.canonicalize().unwrap());
-    }
 }

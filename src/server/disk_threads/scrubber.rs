@@ -4,9 +4,10 @@
 use super::Host;
 use super::disk_metrics::DiskMetrics;
 use super::log_thread::Log;
-use super::snapshots::{NICENESS, Snapshotter};
+use super::snapshots::Snapshotter;
 use crate::disk::StoreError;
 use crate::disk::procedures::{Damage, Findings};
+use crate::os::platform;
 use crate::server::{ServerError, thread};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -50,7 +51,7 @@ pub(in crate::server) fn start(
 
 impl Scrubber {
     fn run(&mut self, interval: Duration) {
-        let _ = rustix::process::nice(NICENESS);
+        platform::lower_thread_priority();
         let mut pause = interval;
         while self.sleep(pause) {
             let is_clean = self.pass().unwrap_or_else(|error| {

@@ -4,6 +4,7 @@
 use super::Host;
 use crate::disk::procedures::{Snapshot, Storage};
 use crate::disk::{LiveFiles, Loss, RealDisk, StoreError};
+use crate::os::platform;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::state::tree::Tree;
 use crate::telemetry::log_output;
@@ -11,9 +12,6 @@ use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-
-/// The nice value of a thread that writes a snapshot: clients come first when cores are short.
-pub(super) const NICENESS: i32 = 10;
 
 /// Writes one snapshot at a time.
 pub struct Snapshotter {
@@ -147,8 +145,7 @@ impl Snapshotter {
         }
         let me = self.clone();
         let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
-            // On Linux the nice value applies to this thread only. A failure to set it is harmless.
-            let _ = rustix::process::nice(NICENESS);
+            platform::lower_thread_priority();
             if let Err(error) = me.take_paced() {
                 me.disk_metrics.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
                 tracing::error!(%error, "the snapshot failed; the transaction logs still hold all data");
@@ -163,7 +160,7 @@ impl Snapshotter {
 
     /// Writes a snapshot on this thread, once no other is being written.
     pub(in crate::server) fn lock_and_take(&self) -> Result<Snapshot, StoreError> {
-        let _ = rustix::process::nice(NICENESS);
+        platform::lower_thread_priority();
         let _lock = self.lock();
         if self.is_closed() {
             return Err(self.shutting_down());

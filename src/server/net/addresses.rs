@@ -1,5 +1,6 @@
 //! Binds and connects sockets. Must not depend on a protocol.
 
+use crate::os::platform;
 use crate::os::resolver::is_link_local;
 use crate::server::thread;
 use socket2::{Domain, Socket, Type};
@@ -15,10 +16,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 fn with_interface(address: SocketAddr) -> SocketAddr {
     let SocketAddr::V6(mut scoped) = address else { return address };
     if is_link_local(address.ip()) && scoped.scope_id() == 0 {
-        let interfaces = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
-        let digits = format!("{:032x}", scoped.ip().to_bits());
-        let index = interfaces.lines().find_map(|line| line.strip_prefix(&digits)?.split_whitespace().next());
-        scoped.set_scope_id(index.and_then(|index| u32::from_str_radix(index, 16).ok()).unwrap_or(0));
+        scoped.set_scope_id(platform::interface_index(*scoped.ip()).unwrap_or(0));
     }
     scoped.into()
 }

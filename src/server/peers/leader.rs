@@ -8,14 +8,14 @@ use super::{Peers, ports};
 use crate::consensus::zab::{Packet, ServerId, kind};
 use crate::member::{Disconnect, Port};
 use crate::os::log_limit::LogLimit;
+use crate::os::platform;
 use crate::server::net::addresses::bind;
 use crate::server::net::named_port;
 use crate::server::net::own_names::RETRY_PAUSE;
 use crate::server::{ServerError, locked, thread};
 use crate::wire::jute::Reader;
-use socket2::SockRef;
 use std::io;
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -75,8 +75,7 @@ impl Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         for socket in locked(&self.0.sockets).take().into_iter().flatten() {
-            // Wakes the thread that accepts.
-            let _ = SockRef::from(&*socket).shutdown(Shutdown::Both);
+            platform::interrupt_accept(&socket);
         }
     }
 }
@@ -143,9 +142,9 @@ impl Shared {
             self.spawn(move |shared| {
                 while shared.is_open() {
                     match listener.accept() {
+                        _ if !shared.is_open() => return,
                         Ok((socket, peer)) => shared.admit(socket, peer),
-                        Err(_) if shared.is_open() => std::thread::sleep(FAILURE_PAUSE),
-                        Err(_) => {}
+                        Err(_) => std::thread::sleep(FAILURE_PAUSE),
                     }
                 }
             });

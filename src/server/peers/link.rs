@@ -6,6 +6,7 @@ use super::Peers;
 use super::frames::{self, WrongChecksum};
 use crate::consensus::zab::{LinkId, Packet, Violation, kind};
 use crate::member::Transfer;
+use crate::os::platform;
 use crate::server::{locked, thread};
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::VecDeque;
@@ -419,7 +420,9 @@ impl Link {
         let shared = &*self.shared;
         let mut queue = shared.lock();
         queue.is_flush_due = false;
-        for _ in 0..FLUSHES_MAX {
+        // Where a send could block, the link's thread writes everything.
+        let flushes = if platform::SEND_HONOURS_DONTWAIT { FLUSHES_MAX } else { 0 };
+        for _ in 0..flushes {
             if queue.busy {
                 // The thread that is writing checks the queue again when it has finished.
                 break;

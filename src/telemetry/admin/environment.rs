@@ -1,8 +1,8 @@
 //! The host and user account of the server, for `envi`. The keys are Apache ZooKeeper's, and those that describe the
 //! JVM have no value.
 
-use super::memory::{Memory, kilobytes};
 use super::version;
+use crate::os::platform::{self, Memory};
 use std::path::Path;
 
 /// The placeholder for an unavailable value.
@@ -72,17 +72,16 @@ impl Environment {
         let variable = |name| std::env::var(name).ok();
         let shown = |path: &Path| path.display().to_string();
         let memory = Memory::of_this_process();
-        let process = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         Environment::new(Facts {
             host_name: host_name(),
-            os_version: first_line("/proc/sys/kernel/osrelease"),
+            os_version: platform::os_version(),
             user_name: variable("USER").or_else(|| variable("LOGNAME")),
             user_home: variable("HOME"),
             user_dir: std::env::current_dir().ok().map(|path| shown(&path)),
             temporary_dir: Some(shown(&std::env::temp_dir())),
             memory_free: memory.available.unwrap_or(0),
             memory_max: memory.limit.unwrap_or(0),
-            memory_total: kilobytes(&process, "VmRSS:").unwrap_or(0),
+            memory_total: platform::resident_bytes().unwrap_or(0),
         })
     }
 }
@@ -94,12 +93,7 @@ pub fn memory_available() -> u64 {
 
 /// The name of this machine.
 pub fn host_name() -> Option<String> {
-    first_line("/proc/sys/kernel/hostname")
-}
-
-fn first_line(file: &str) -> Option<String> {
-    let text = std::fs::read_to_string(file).ok()?;
-    text.lines().next().map(str::to_owned)
+    dns_lookup::get_hostname().ok()
 }
 
 /// The value of Java's `os.name`.

@@ -8,7 +8,6 @@ pub mod four_letter;
 pub mod jackson;
 pub(crate) mod java_text;
 pub mod json;
-pub(crate) mod memory;
 mod monitor;
 pub mod process;
 pub mod prometheus;

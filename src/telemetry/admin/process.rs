@@ -1,7 +1,7 @@
 //! Process and allocator statistics, under the metric names of the Java exporter
 //! (`io.prometheus.client.hotspot.StandardExports`, `MemoryPoolsExports`, `ThreadExports`).
 
-use super::memory::Memory;
+use crate::os::platform::{self, Memory, Usage};
 use tikv_jemalloc_ctl::{epoch, stats};
 
 /// The metric families of the Java exporter that Oxkeeper omits, each with the reason.
@@ -56,28 +56,25 @@ pub struct Process {
 /// Name, help, the label `area` and the value.
 type Sample = (&'static str, &'static str, Option<&'static str>, f64);
 
-/// Returns the number of open file descriptors. Linux 6.2 and later report it as the size of `/proc/self/fd`. On older
-/// kernels the entries are counted, which takes a microsecond each.
+/// Returns the number of open file descriptors.
 pub fn open_fds() -> u64 {
-    let dir = "/proc/self/fd";
-    match std::fs::metadata(dir).map_or(0, |dir| dir.len()) {
-        0 => std::fs::read_dir(dir).map_or(0, |entries| entries.count() as u64),
-        size => size,
-    }
+    platform::open_fds()
 }
 
 impl Process {
     /// Samples this process. Reads a few small files, so the member core must not call it.
     pub fn this() -> Self {
-        let read = |name: &str| std::fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
-        let boot = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-        let boot = boot.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok()).unwrap_or(0);
-        let ticks = rustix::param::clock_ticks_per_second();
+        let Usage { cpu_seconds, start_seconds, max_fds, virtual_bytes, resident_bytes, threads } = platform::usage();
         let mut process = Process {
             open_fds: open_fds(),
-            max_fds: max_fds(&read("limits")),
             heap_max: Memory::of_this_process().limit,
-            ..of_stat(&read("stat"), ticks, rustix::param::page_size() as u64, boot)
+            cpu_seconds,
+            start_seconds,
+            max_fds,
+            virtual_bytes,
+            resident_bytes,
+            threads,
+            ..Process::default()
         };
         // jemalloc refreshes its statistics only when its epoch advances.
         if epoch::advance().is_ok() {
@@ -115,51 +112,9 @@ impl Process {
     }
 }
 
-/// Parses `/proc/self/stat`. The process name may contain any character, so parsing starts after the last `)`.
-fn of_stat(stat: &str, ticks: u64, page: u64, boot_seconds: u64) -> Process {
-    let numbers: Vec<u64> = stat
-        .rsplit_once(')')
-        .map(|(_, rest)| rest.split_whitespace().map(|word| word.parse().unwrap_or(0)).collect())
-        .unwrap_or_default();
-    // In the numbering of proc(5), field 3 is the first after the name.
-    let field = |number: usize| numbers.get(number - 3).copied().unwrap_or(0);
-    let seconds = |field: u64| field as f64 / ticks.max(1) as f64;
-    Process {
-        cpu_seconds: seconds(field(14) + field(15)),
-        start_seconds: boot_seconds as f64 + seconds(field(22)),
-        threads: field(20),
-        virtual_bytes: field(23),
-        resident_bytes: field(24) * page,
-        ..Process::default()
-    }
-}
-
-/// Parses the soft limit from `/proc/self/limits`. `unlimited` becomes `u64::MAX`.
-fn max_fds(limits: &str) -> u64 {
-    let line = limits.lines().find(|line| line.starts_with("Max open files"));
-    let soft = line.and_then(|line| line.split_whitespace().nth(3));
-    soft.map_or(0, |soft| soft.parse().unwrap_or(u64::MAX))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn stat_fields_are_parsed_after_the_process_name() {
-        let stat = "7 (a ) b) S 1 7 7 0 -1 4194560 1 2 3 4 150 50 0 0 20 0 38 0 1000 4096000 25 18446744073709551615 1";
-        let process = of_stat(stat, 100, 4096, 5_000);
-        assert_eq!((process.cpu_seconds, process.start_seconds, process.threads), (2.0, 5_010.0, 38));
-        assert_eq!((process.virtual_bytes, process.resident_bytes), (4_096_000, 102_400));
-        assert_eq!(of_stat("torn", 100, 4096, 0).threads, 0);
-    }
-
-    #[test]
-    fn limits_are_read_from_their_line() {
-        let limits = "Limit  Soft Limit  Hard Limit  Units\nMax open files            20000                20000                files\n";
-        assert_eq!(max_fds(limits), 20_000);
-        assert_eq!(max_fds("Max open files unlimited unlimited files"), u64::MAX);
-    }
 
     #[test]
     fn open_files_are_counted() {

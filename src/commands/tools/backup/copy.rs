@@ -15,6 +15,7 @@ use crate::disk::{
     ACCEPT_DAMAGE, Decompress, Dirs, Disk, LogEnd, LogOptions, LogReader, LogWriter, ReadOptions, RealDisk,
     RecoverOptions, Restore, SnapshotName, StoreError, examine, read_snapshot,
 };
+use crate::os::platform;
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
@@ -101,7 +102,7 @@ impl HistoryCopy {
             let path = self.dirs.logs.join(log.name);
             if log.zxid <= self.zxid {
                 return File::open(&path)
-                    .and_then(|file| file.sync_all())
+                    .and_then(|file| platform::sync_all(&file))
                     .map_err(StoreError::io(&path, "sync the log"));
             }
             RealDisk.remove(&path).map_err(StoreError::io(&path, "remove the empty log"))?;
@@ -307,7 +308,7 @@ fn copy_file(source: &Path, target: &Path) -> Result<(), Failure> {
         progress.inc(count as u64);
     }
     progress.finish_and_clear();
-    output.flush().and_then(|()| output.get_ref().sync_all()).map_err(writing)?;
+    output.flush().and_then(|()| platform::sync_all(output.get_ref())).map_err(writing)?;
     RealDisk.rename(&temporary, target).map_err(writing)?;
     RealDisk.sync_dir(target.parent().unwrap_or(target)).map_err(writing)
 }

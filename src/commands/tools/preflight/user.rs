@@ -1,5 +1,6 @@
 //! The user as which the server will run. When root runs `check`, files are opened with that user's permissions.
 
+use crate::os::platform;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -48,23 +49,9 @@ impl User {
     /// Runs `work` on a thread with this user's permissions. Fails unless the caller is root.
     pub fn run<R: Send>(&self, work: impl FnOnce() -> R + Send) -> io::Result<R> {
         std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().spawn_scoped(scope, || self.assume().map(|()| work()))?;
+            let work = || platform::set_thread_user(self.id, &self.groups).map(|()| work());
+            let thread = std::thread::Builder::new().spawn_scoped(scope, work)?;
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
-    }
-
-    #[cfg(target_os = "linux")]
-    fn assume(&self) -> io::Result<()> {
-        use rustix::thread::{Gid, Uid, set_thread_groups, set_thread_res_gid, set_thread_res_uid};
-        let (user, groups) = (Uid::from_raw(self.id), Vec::from_iter(self.groups.iter().map(|id| Gid::from_raw(*id))));
-        set_thread_groups(&groups)?;
-        set_thread_res_gid(groups[0], groups[0], groups[0])?;
-        Ok(set_thread_res_uid(user, user, user)?)
-    }
-
-    /// Only Linux has a user for each thread.
-    #[cfg(not(target_os = "linux"))]
-    fn assume(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
     }
 }

@@ -5,8 +5,8 @@
 use super::Shared;
 use super::commands::document;
 use super::upload;
+use crate::os::platform::Memory;
 use crate::telemetry::admin::json::{self, Fields};
-use crate::telemetry::admin::memory::Memory;
 use crate::telemetry::admin::{Command, View};
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;

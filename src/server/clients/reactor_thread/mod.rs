@@ -8,6 +8,7 @@ use super::client_port::Listeners;
 use super::over_limit;
 use super::secure_port::SecurePort;
 use crate::member::Input;
+use crate::os::platform::{self, Memory};
 use crate::policy::throttle::LogLimiter;
 use crate::reactor::{ITERATION_WORK, Linearizable, Number, Reactor, Settings};
 use crate::security::auth::Policy;
@@ -18,7 +19,6 @@ use crate::server::locked;
 use crate::server::net::limits::{Admitted, Connections, PortKind};
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::TlsSession;
-use crate::telemetry::admin::memory::Memory;
 use crate::telemetry::metrics;
 use sockets::{Leftover, Ready, Sockets};
 use std::cell::{Cell, RefCell, RefMut};
@@ -49,7 +49,6 @@ const NEWLY_HEAVY_MAX: usize = 16;
 /// Unsent bytes that the kernel keeps for a connection (`TCP_NOTSENT_LOWAT`). By default it takes megabytes for each
 /// client that does not read, outside the reactor's limits. Bytes in flight do not count, so this does not limit
 /// throughput.
-#[cfg(target_os = "linux")]
 const KERNEL_UNSENT_MAX: u32 = 128 << 10;
 /// The pause between retries while the requests of a disconnected client wait for a pool.
 const LEFTOVER_PAUSE: Duration = Duration::from_millis(10);
@@ -230,13 +229,11 @@ pub fn run(
 /// Sets the options of a client socket. That fails only on a socket that is closing, which the first read detects.
 fn set_options(stream: &TcpStream, keep_alive: bool) {
     let socket = socket2::SockRef::from(stream);
-    // On Linux, these are inherited from the listener.
-    if !cfg!(target_os = "linux") {
+    if !platform::INHERITS_LISTENER_OPTIONS {
         let _ = stream.set_nodelay(true);
         let _ = socket.set_keepalive(keep_alive);
     }
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_notsent_lowat(KERNEL_UNSENT_MAX);
+    let _ = platform::limit_unsent(&socket, KERNEL_UNSENT_MAX);
 }
 
 impl EventLoop {
@@ -513,7 +510,8 @@ impl EventLoop {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

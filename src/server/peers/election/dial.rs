@@ -4,6 +4,7 @@
 use super::{HostPort, Shared, bracketed, millis};
 use crate::consensus::election::Greeting;
 use crate::consensus::zab::ServerId;
+use crate::os::platform;
 use crate::os::resolver;
 use crate::os::resolver::look_up;
 use crate::server::net::addresses::connect_to_any;
@@ -149,8 +150,7 @@ impl Shared {
         let checks = has_others && config.multi_address_enabled && config.multi_address_reachability_check_enabled;
         let timeout =
             if checks { millis(config.multi_address_reachability_check_timeout_ms.into()) } else { self.timeout };
-        #[cfg(target_os = "linux")]
-        raw.set_tcp_user_timeout(Some(timeout))?;
+        platform::limit_unacknowledged(&raw, timeout)?;
         if config.tcp_keep_alive {
             raw.set_tcp_keepalive(&TcpKeepalive::new().with_time(timeout.max(Duration::from_secs(1))))?;
         }

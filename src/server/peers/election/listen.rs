@@ -5,6 +5,7 @@
 use super::{HostPort, Shared, bracketed, invalid};
 use crate::consensus::election::Greeting;
 use crate::os::log_limit::LogLimit;
+use crate::os::platform;
 use crate::os::resolver;
 use crate::security::tls::HANDSHAKE;
 use crate::server::net::addresses::bind;
@@ -13,9 +14,8 @@ use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, war
 use crate::server::peers::ports;
 use crate::server::{ServerError, locked, thread};
 use crate::telemetry::log_output;
-use socket2::SockRef;
 use std::io::{self, Read};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -68,8 +68,7 @@ impl Listeners {
         for one in self.0.drain(..) {
             one.closed.store(true, Ordering::Relaxed);
             for socket in locked(&one.sockets).drain(..) {
-                // Wakes the thread that accepts.
-                let _ = SockRef::from(&*socket).shutdown(Shutdown::Both);
+                platform::interrupt_accept(&socket);
             }
         }
     }

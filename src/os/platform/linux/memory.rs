@@ -1,17 +1,9 @@
 //! How much memory this process may use: the least of what the machine, its cgroups and its resource limits allow.
 
+use crate::os::platform::Memory;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-
-/// Memory sizes in bytes; `None` if unknown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Memory {
-    /// The tightest limit on the process.
-    pub(crate) limit: Option<u64>,
-    /// The amount that the process can still allocate.
-    pub(crate) available: Option<u64>,
-}
 
 /// The file names of one cgroup version.
 struct Cgroup {

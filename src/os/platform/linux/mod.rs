@@ -1,0 +1,15 @@
+//! Linux, the production platform.
+
+mod control;
+mod files;
+mod memory;
+mod processes;
+mod sockets;
+mod usage;
+
+pub use {control::*, files::*, processes::*, sockets::*, usage::*};
+
+/// The value of Java's `os.version`.
+pub fn os_version() -> Option<String> {
+    Some(std::fs::read_to_string("/proc/sys/kernel/osrelease").ok()?.trim_end().to_owned())
+}

@@ -1,0 +1,88 @@
+//! Other processes, as far as `/proc` shows them to this user.
+
+use crate::os::platform::{identity, small_file};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Whether a process has the effective user id 0. The owner of its /proc entries does not tell, because root also owns
+/// those of a process that cannot be dumped.
+pub fn runs_as_root(pid: u32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    status.lines().find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().nth(1)) == Some("0")
+}
+
+/// The process that listens on a TCP port, if this user may inspect it.
+pub fn listener(port: u16) -> Option<u32> {
+    const LISTEN: &str = "0A";
+    let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default());
+    let sockets = tables.iter().flat_map(|table| table.lines()).filter_map(|line| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        let listens = fields.get(1)?.ends_with(&format!(":{port:04X}")) && *fields.get(3)? == LISTEN;
+        fields.get(9).filter(|_| listens).map(|inode| PathBuf::from(format!("socket:[{inode}]")))
+    });
+    let sockets: Vec<_> = sockets.collect();
+    processes().find(|pid| {
+        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|target| sockets.contains(&target)))
+    })
+}
+
+/// The ids of all processes except this one.
+pub fn processes() -> impl Iterator<Item = u32> {
+    let names = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.filter_map(|name| name.to_str()?.parse().ok()).filter(|pid| *pid != std::process::id())
+}
+
+pub fn parent(pid: u32) -> Option<u32> {
+    let status = small_file(Path::new(&format!("/proc/{pid}/status")))?;
+    let status = String::from_utf8_lossy(&status);
+    status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok().filter(|parent| *parent > 0)
+}
+
+pub fn command_line(pid: u32) -> Option<Vec<String>> {
+    let text = small_file(Path::new(&format!("/proc/{pid}/cmdline")))?;
+    Some(
+        String::from_utf8_lossy(&text).split('\0').filter(|argument| !argument.is_empty()).map(str::to_owned).collect(),
+    )
+}
+
+/// The `NAME=value` entries that a process was started with.
+pub fn environment(pid: u32) -> Vec<String> {
+    let entries = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+    String::from_utf8_lossy(&entries).split('\0').map(str::to_owned).collect()
+}
+
+/// Resolves a path against the root and the working directory of a process.
+pub fn path_as_seen_by(pid: u32, path: &str) -> PathBuf {
+    match path.strip_prefix('/') {
+        Some(path) => Path::new(&format!("/proc/{pid}/root")).join(path),
+        None => Path::new(&format!("/proc/{pid}/cwd")).join(path),
+    }
+}
+
+/// Another process that has a file in one of the directories open for writing, and that file.
+pub fn writer(directories: &[&Path]) -> Option<(u32, PathBuf)> {
+    processes().find_map(|pid| Some((pid, open_file(directories, pid)?)))
+}
+
+fn open_file(directories: &[&Path], pid: u32) -> Option<PathBuf> {
+    for entry in fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten() {
+        let Ok(target) = fs::read_link(entry.path()) else { continue };
+        let (Some(name), true) = (target.file_name(), target.is_absolute()) else { continue };
+        let ours = directories.iter().filter_map(|directory| identity(&directory.join(name)));
+        if ours.into_iter().any(|file| Some(file) == identity(&entry.path()))
+            && writes(pid, &entry.file_name().to_string_lossy())
+        {
+            return Some(target);
+        }
+    }
+    None
+}
+
+fn writes(pid: u32, descriptor: &str) -> bool {
+    let info = small_file(Path::new(&format!("/proc/{pid}/fdinfo/{descriptor}"))).unwrap_or_default();
+    let info = String::from_utf8_lossy(&info);
+    let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+    // The flags are octal. The lowest two bits are the access mode, 0 for read-only. Unreadable flags count as writing.
+    flags.and_then(|flags| u32::from_str_radix(flags.trim(), 8).ok()).is_none_or(|flags| flags & 3 != 0)
+}

@@ -1,0 +1,38 @@
+//! Uncached reads and fsync.
+
+use rustix::io::{Errno, retry_on_intr};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+pub fn open_uncached(path: &Path) -> io::Result<File> {
+    let file = File::open(path)?;
+    rustix::fs::fcntl_nocache(&file, true)?;
+    Ok(file)
+}
+
+/// `O_DSYNC` leaves the data in the drive's cache, so every write needs [`sync_data`].
+pub fn open_durable(_path: &Path) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Holes are read like data, so that finding the end of a log does not depend on `SEEK_DATA` of APFS.
+pub fn next_data(file: &File, offset: u64) -> io::Result<Option<u64>> {
+    Ok((offset < file.metadata()?.len()).then_some(offset))
+}
+
+pub fn sync_data(file: &File) -> io::Result<()> {
+    sync_all(file)
+}
+
+/// Only `F_FULLFSYNC` flushes the drive's cache. File systems that lack it, such as network shares, get a plain fsync.
+pub fn sync_all(file: &File) -> io::Result<()> {
+    Ok(retry_on_intr(|| match rustix::fs::fcntl_fullfsync(file) {
+        Err(Errno::NOTSUP | Errno::NOTTY | Errno::INVAL) => rustix::fs::fsync(file),
+        synced => synced,
+    })?)
+}
+
+pub fn has_descriptors(dir: &Path) -> bool {
+    dir.starts_with("/dev/fd")
+}

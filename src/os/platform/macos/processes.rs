@@ -1,0 +1,73 @@
+//! Other processes. Their open files come from `lsof`, which is part of macOS.
+
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use sysinfo::UpdateKind::Always;
+use sysinfo::{Pid, Process, ProcessRefreshKind as Details, ProcessesToUpdate, System};
+
+pub(super) fn inspect<T>(pid: u32, details: Details, read: impl FnOnce(&Process) -> T) -> Option<T> {
+    let (mut system, pid) = (System::new(), Pid::from_u32(pid));
+    system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), false, details);
+    system.process(pid).map(read)
+}
+
+fn strings(texts: &[OsString]) -> Vec<String> {
+    texts.iter().map(|text| text.to_string_lossy().into_owned()).collect()
+}
+
+pub fn processes() -> impl Iterator<Item = u32> {
+    let mut system = System::new();
+    system.refresh_processes_specifics(ProcessesToUpdate::All, false, Details::nothing());
+    let pids = Vec::from_iter(system.processes().keys().map(|pid| pid.as_u32()));
+    pids.into_iter().filter(|pid| *pid != std::process::id())
+}
+
+pub fn parent(pid: u32) -> Option<u32> {
+    inspect(pid, Details::nothing(), Process::parent)?.map(Pid::as_u32).filter(|parent| *parent > 0)
+}
+
+pub fn command_line(pid: u32) -> Option<Vec<String>> {
+    inspect(pid, Details::nothing().with_cmd(Always), |process| strings(process.cmd()))
+}
+
+pub fn environment(pid: u32) -> Vec<String> {
+    inspect(pid, Details::nothing().with_environ(Always), |process| strings(process.environ())).unwrap_or_default()
+}
+
+pub fn runs_as_root(pid: u32) -> bool {
+    let is_root = |process: &Process| process.effective_user_id().is_some_and(|user| **user == 0);
+    inspect(pid, Details::nothing().with_user(Always), is_root).unwrap_or(false)
+}
+
+pub fn path_as_seen_by(pid: u32, path: &str) -> PathBuf {
+    let dir = inspect(pid, Details::nothing().with_cwd(Always), |process| process.cwd().map(Path::to_owned));
+    dir.flatten().unwrap_or_else(|| "/".into()).join(path)
+}
+
+pub fn listener(port: u16) -> Option<u32> {
+    let pids = lsof(["-t", "-sTCP:LISTEN", &format!("-iTCP:{port}")])?;
+    pids.lines().filter_map(|pid| pid.parse().ok()).find(|pid| *pid != std::process::id())
+}
+
+pub fn writer(directories: &[&Path]) -> Option<(u32, PathBuf)> {
+    directories.iter().find_map(|dir| {
+        // One field a line: the process id, then the access mode and the name of each of its files.
+        let fields = lsof([OsStr::new("-Fpan"), OsStr::new("+d"), dir.canonicalize().ok()?.as_os_str()])?;
+        let (mut pid, mut writes) = (0, false);
+        for field in fields.lines().filter_map(|line| line.split_at_checked(1)) {
+            match field {
+                ("p", id) => pid = id.parse().ok()?,
+                ("a", mode) => writes = matches!(mode, "w" | "u"),
+                ("n", name) if writes && pid != std::process::id() => return Some((pid, name.into())),
+                _ => {}
+            }
+        }
+        None
+    })
+}
+
+fn lsof(arguments: impl IntoIterator<Item: AsRef<OsStr>>) -> Option<String> {
+    let output = Command::new("/usr/sbin/lsof").arg("-nPw").args(arguments).output().ok()?;
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
