@@ -70,7 +70,7 @@ const RULES: &[(&str, &str)] = &[
         "commands::top",
         "wire survey commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
     ),
-    ("commands::dev", "wire config os server commands::cli"),
+    ("commands::dev", "wire config os telemetry::log_output telemetry::logging server commands::cli"),
     (
         "commands::tools",
         "wire config disk telemetry::admin consensus::membership state server commands::terminal client security \

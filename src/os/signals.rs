@@ -9,18 +9,26 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// a signal that was ignored at startup stays ignored, because `nohup` and shells protect background processes that
 /// way. Fails if the runtime or a signal handler cannot be created.
 pub fn wait() -> std::io::Result<u8> {
+    listen().map(|wait| wait())
+}
+
+/// Installs the handlers of [`wait`] now, and returns the function that waits.
+pub(crate) fn listen() -> std::io::Result<impl FnOnce() -> u8 + Send> {
+    let runtime = runtime()?;
     let listen = |kind: SignalKind| match super::platform::ignores_signal(kind) {
         true => Ok(None),
-        false => signal(kind).map(Some),
+        false => runtime.block_on(async { signal(kind).map(Some) }),
     };
-    runtime()?.block_on(async {
-        let (mut terminate, mut interrupt, mut hangup) =
-            (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?, listen(SignalKind::hangup())?);
-        tokio::select! {
-            () = received(&mut terminate) => Ok(143),
-            () = received(&mut interrupt) => Ok(130),
-            () = received(&mut hangup) => Ok(129),
-        }
+    let (mut terminate, mut interrupt, mut hangup) =
+        (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?, listen(SignalKind::hangup())?);
+    Ok(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                () = received(&mut terminate) => 143,
+                () = received(&mut interrupt) => 130,
+                () = received(&mut hangup) => 129,
+            }
+        })
     })
 }
 

@@ -22,6 +22,7 @@ mod tls;
 mod tree_lock;
 
 pub use admin::http::AdminRefused;
+pub(crate) use disk_threads::restart::forbid_restart;
 pub use disk_threads::restart::start_over;
 pub(crate) use dry_run::{DataSummary, dry_run_recovery, dry_run_settings};
 pub use full_disk::wait_for_space;

@@ -82,7 +82,11 @@ fn strict_filter(setting: &str) -> Result<EnvFilter, String> {
 /// Sends the log of this process to standard output. `OXKEEPER_LOG` is the filter (default `info`), and
 /// `OXKEEPER_LOG_FORMAT=json` selects one JSON object per line. Panics if the process already has a subscriber.
 pub fn log_to_stdout() {
-    let setting = std::env::var("OXKEEPER_LOG").unwrap_or_else(|_| "info".into());
+    log_with_default_filter("info");
+}
+
+pub(crate) fn log_with_default_filter(default: &str) {
+    let setting = std::env::var("OXKEEPER_LOG").unwrap_or_else(|_| default.into());
     let json = std::env::var("OXKEEPER_LOG_FORMAT").is_ok_and(|format| format == "json");
     let (subscriber, reload) =
         subscriber(filter(Some(&setting)), json, io::stdout().is_terminal(), || log_output::Stdout);

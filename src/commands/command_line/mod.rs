@@ -74,6 +74,13 @@ enum Command {
     Tools(tools::Command),
     /// Run an ensemble on this machine for development and tests
     Dev(dev::Args),
+    /// Run a temporary server on a free port, and print its address
+    ///
+    /// The address is the only line on standard output, and appears when clients can connect. The server stops on a
+    /// signal or when its parent process exits, and its data is removed. Warnings go to standard error.
+    ///
+    /// Exit code 0: the parent has exited, 1: the server has failed, 2: it cannot start, 128+n: stopped by signal n.
+    TestServer(dev::test_server::Args),
     /// Generate load and measure any ZooKeeper server
     Bench(bench::Args),
     /// Print a zoo.cfg that lists every key with its default
@@ -188,6 +195,7 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
         Command::Top(args) => ExitCode::from(top::execute(args, environment)),
         Command::Tools(command) => tools::finish(|out| tools::execute(command, out)),
         Command::Dev(args) => dev::execute(&args),
+        Command::TestServer(args) => dev::test_server::execute(&args),
         Command::Bench(args) => bench::run(&args),
         Command::SampleConfig => tools::finish(|out| print(config::sample().as_bytes(), out)),
         Command::Setting(args) => tools::finish(|out| setting::run(&args, out)),

@@ -8,6 +8,7 @@ mod ensemble;
 mod member;
 mod plan;
 mod report;
+pub(super) mod test_server;
 
 #[cfg(test)]
 mod tests;
@@ -71,7 +72,7 @@ pub(crate) fn execute(args: &Args) -> ExitCode {
     }
 }
 
-/// Why an ensemble is not started.
+/// Why an ensemble or a test server is not started.
 #[derive(Debug)]
 struct StartError(String);
 

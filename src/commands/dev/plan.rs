@@ -124,7 +124,7 @@ pub fn setting(argument: &str) -> Result<(String, String), String> {
 }
 
 /// Escapes text for one line of a properties file.
-fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
 }
 

@@ -9,6 +9,7 @@ use crate::os::clock::Clock;
 use crate::os::platform;
 use crate::server::ServerError;
 use crate::telemetry::log_output;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The environment variable that makes the restarted process wait for disk space. Its value names the failed operation.
@@ -17,11 +18,22 @@ const DISK_WAS_FULL: &str = "OXKEEPER_DISK_WAS_FULL";
 /// be small.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
+/// Changed only before the server's threads start.
+static MAY_RESTART: AtomicBool = AtomicBool::new(true);
+
+/// Makes [`start_over`] return for every error.
+pub(crate) fn forbid_restart() {
+    MAY_RESTART.store(false, Ordering::Relaxed);
+}
+
 /// Executes this program again in the same process, if `error` is a full disk or lost data files whose state has been
 /// saved. That closes all connections and discards all state that is not on disk. Returns for any other error, or if
 /// the exec fails.
 pub fn start_over(error: &ServerError) {
     use std::os::unix::process::CommandExt;
+    if !MAY_RESTART.load(Ordering::Relaxed) {
+        return;
+    }
     let Ok(program) = std::env::current_exe().map(platform::executable_path) else { return };
     let mut arguments = std::env::args_os();
     let mut command = std::process::Command::new(program);
