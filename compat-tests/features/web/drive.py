@@ -188,7 +188,8 @@ try:
     def head():
         mode = browser.until("the mode", lambda: browser.text("#mode") == "standalone" and "standalone")
         need(browser.text("#zxid").startswith("0x"), browser.text("#zxid"))
-        need(browser.text("#version").startswith("3.9.5"), browser.text("#version"))
+        need(browser.text("#version").startswith("3.9.7"), browser.text("#version"))
+        need(browser.text("#release")[:1].isdigit(), browser.text("#release"))
         return mode
 
     def figures():

@@ -52,7 +52,7 @@ image="$(buildah_ from oxkeeper)"
 tree="$(buildah_ mount "$image")"
 if [ "$MODE" = compile ]; then
     said="$(chroot "$tree" /oxkeeper/bin/oxkeeper version zookeeper 2>&1)"
-    [[ $said == "Apache ZooKeeper, version 3.9.5"* ]] && pass image/compile "$said" || fail image/compile "$said"
+    [[ $said == "Apache ZooKeeper, version $ZK_VERSION"* ]] && pass image/compile "$said" || fail image/compile "$said"
 fi
 pass image/build "$(du -sm "$tree" | cut -f1) MB, $(du -sm "$tree/oxkeeper/bin/oxkeeper" | cut -f1) MB of it the program"
 # Manifests for the official image call these.

@@ -155,7 +155,7 @@ fi
 
 # 5. What is printed but not fixed.
 version="$("$ZK_BIN/zkServer.sh" --config "$WORK/day" version 2>/dev/null)"
-[[ $version =~ ^Apache\ ZooKeeper,\ version\ 3\.9\.5\ [0-9]{4}-[0-9]{2}-[0-9]{2}\ [0-9:]{5}\ UTC ]] &&
+[[ $version =~ ^Apache\ ZooKeeper,\ version\ "$ZK_VERSION"\ [0-9]{4}-[0-9]{2}-[0-9]{2}\ [0-9:]{5}\ UTC ]] &&
     pass operator/version "$version" || fail operator/version "$version"
 command="$(SERVER_JVMFLAGS=-Da=b "$ZK_BIN/zkServer.sh" --config "$WORK/day" print-cmd 2>/dev/null)"
 [[ $command == *"-Da=b"*"$WORK/day/zoo.cfg\""*">"*".out\" 2>&1 < /dev/null" ]] &&

@@ -123,7 +123,7 @@ mod tests {
         let value = |key| environment.entries.iter().find(|(name, _)| *name == key).map(|(_, value)| value.as_str());
         assert_eq!(value("java.compiler"), Some(NOTHING));
         assert_eq!(value("oxkeeper.version"), Some(env!("CARGO_PKG_VERSION")));
-        assert!(value("zookeeper.version").is_some_and(|version| version.starts_with("3.9.5-")));
+        assert!(value("zookeeper.version").is_some_and(|version| version.starts_with("3.9.7-")));
         assert!(value("user.dir").is_some_and(|dir| dir.starts_with('/')));
     }
 }

@@ -58,6 +58,7 @@ const FILES: [(&str, &str, &str); 6] = [
 /// The routes of the page, its assets and its API.
 pub(super) fn routes(commands: &str) -> Router<Arc<Shared>> {
     let index = include_str!("page/index.html").replace("{commands}", &escaped(commands));
+    let index = index.replace("{version}", crate::telemetry::admin::version::OXKEEPER);
     let mut routes = Router::new()
         .route("/api/overview", get(overview))
         .route("/api/connections", get(connections))
