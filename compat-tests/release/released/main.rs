@@ -1,4 +1,4 @@
-//! Opens the files that release cda12de wrote, and compares their whole content with what that release served.
+//! Opens the files that each release wrote, and compares their whole content with what that release served.
 
 // Clippy does not know that the helpers of tests are tests.
 #![allow(clippy::unwrap_used)]
@@ -16,12 +16,13 @@ use std::collections::VecDeque;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+const RELEASES: [&str; 2] = ["cda12de", "23a6941"];
 const SUPER_USER: &str = "super:secret";
 const CONFIG: &str = "extendedTypesEnabled=true\nmaxSessionTimeout=600000\n\
                       DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
 
 fn released(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat-tests/release/released/cda12de").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat-tests/release/released").join(name)
 }
 
 fn recorded(name: &str) -> Value {
@@ -101,15 +102,17 @@ fn exported_nodes(server: &Server, home: &Path) -> Value {
 
 #[test]
 fn a_standalone_data_directory_opens_whole() {
-    let home = tempfile::tempdir().unwrap();
-    copy(&released("standalone"), &home.path().join("data"));
-    let server = serve_and_compare(home.path(), "", "standalone.json");
-    assert_eq!(exported_nodes(&server, home.path()), recorded("export.json")["nodes"]);
+    for release in RELEASES {
+        let home = tempfile::tempdir().unwrap();
+        copy(&released(&format!("{release}/standalone")), &home.path().join("data"));
+        let server = serve_and_compare(home.path(), "", &format!("{release}/standalone.json"));
+        assert_eq!(exported_nodes(&server, home.path()), recorded(&format!("{release}/export.json"))["nodes"]);
+    }
 }
 
 #[test]
 fn a_members_data_directory_opens_whole() {
-    for name in ["member", "member-interrupted"] {
+    for name in ["cda12de/member", "cda12de/member-interrupted"] {
         let home = tempfile::tempdir().unwrap();
         copy(&released(name), &home.path().join("data"));
         let ensemble = format!("standaloneEnabled=false\nserver.1=127.0.0.1:{}:{}\n", free_port(), free_port());
@@ -119,24 +122,28 @@ fn a_members_data_directory_opens_whole() {
 
 #[test]
 fn a_backup_verifies_and_restores_whole() {
-    let home = tempfile::tempdir().unwrap();
-    let [backup, data] = ["backup", "data"].map(|name| home.path().join(name).display().to_string());
-    copy(&released("backup"), Path::new(&backup));
-    run(&["verify", &backup], "");
-    run(&["restore", &backup, &data], "");
-    let server = serve_and_compare(home.path(), "", "standalone.json");
-    assert_eq!(exported_nodes(&server, home.path()), recorded("export.json")["nodes"]);
+    for release in RELEASES {
+        let home = tempfile::tempdir().unwrap();
+        let [backup, data] = ["backup", "data"].map(|name| home.path().join(name).display().to_string());
+        copy(&released(&format!("{release}/backup")), Path::new(&backup));
+        run(&["verify", &backup], "");
+        run(&["restore", &backup, &data], "");
+        let server = serve_and_compare(home.path(), "", &format!("{release}/standalone.json"));
+        assert_eq!(exported_nodes(&server, home.path()), recorded(&format!("{release}/export.json"))["nodes"]);
+    }
 }
 
 #[test]
 fn an_export_imports_whole_except_for_its_ephemeral_nodes() {
-    let home = tempfile::tempdir().unwrap();
-    let file = home.path().join("released.json");
-    fs::copy(released("export.json"), &file).unwrap();
-    let server = Server::start(home.path(), CONFIG);
-    server.client(async |_| ());
-    shell(&server, &format!("import {}", file.display()));
-    let mut expected = recorded("export.json")["nodes"].take();
-    expected.as_array_mut().unwrap().retain(|node| node["kind"] != "ephemeral");
-    assert_eq!(exported_nodes(&server, home.path()), expected);
+    for release in RELEASES {
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join("released.json");
+        fs::copy(released(&format!("{release}/export.json")), &file).unwrap();
+        let server = Server::start(home.path(), CONFIG);
+        server.client(async |_| ());
+        shell(&server, &format!("import {}", file.display()));
+        let mut expected = recorded(&format!("{release}/export.json"))["nodes"].take();
+        expected.as_array_mut().unwrap().retain(|node| node["kind"] != "ephemeral");
+        assert_eq!(exported_nodes(&server, home.path()), expected);
+    }
 }

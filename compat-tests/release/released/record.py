@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Records the stored data of a released program, and what that program serves from it. Needs kazoo.
 
-Usage: record.py OXKEEPER NEW_DIRECTORY
+Usage: record.py OXKEEPER NEW_DIRECTORY [--standalone]
 """
 
 import json
@@ -170,7 +170,8 @@ def main() -> None:
         os.chdir(work)
         try:
             standalone()
-            member()
+            if sys.argv[3:] != ["--standalone"]:
+                member()
         finally:
             for name in list(RUNNING):
                 kill(name)
