@@ -65,3 +65,49 @@ llvm_profdata() {
     echo "llvm-profdata $major is missing: rustup's component llvm-tools has it, and the Debian package llvm-$major" >&2
     return 1
 }
+
+# from_conda NAME PACKAGE...: a directory with these packages of conda-forge.
+from_conda() {
+    local prefix="$TOOLS/$1"
+    if [ ! -e "$prefix/.done" ]; then
+        command -v micromamba >/dev/null || { echo "install micromamba, which fetches ${*:2}" >&2; return 1; }
+        micromamba create -q -y -p "$prefix" --override-channels -c conda-forge "${@:2}" >&2 ||
+            { echo "cannot install ${*:2} from conda-forge" >&2; return 1; }
+        touch "$prefix/.done"
+    fi
+    echo "$prefix"
+}
+
+# rust_for_macos: the directory with a rustc and a Cargo that have the standard library for macOS.
+rust_for_macos() {
+    local prefix
+    prefix="$(from_conda rust-macos-1.96 rust=1.96 rust-std-aarch64-apple-darwin=1.96)" && echo "$prefix/bin"
+}
+
+actionlint_program() {
+    local prefix
+    command -v actionlint || { prefix="$(from_conda actionlint actionlint)" && echo "$prefix/bin/actionlint"; }
+}
+
+# wheel_program: packs a Python wheel.
+wheel_program() {
+    local venv="$TOOLS/wheel-0.45.1"
+    [ -x "$venv/bin/wheel" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install -q wheel==0.45.1; } >&2 || return 1
+    echo "$venv/bin/wheel"
+}
+
+# The glibc of RHEL 8.
+OLDEST_GLIBC=2.28
+
+# use_glibc ARCH VERSION: makes Cargo compile C and link against that glibc instead of this machine's. Prints nothing.
+use_glibc() {
+    local prefix sysroot compiler=gcc
+    [ "$1" = "$(uname -m)" ] || compiler="$1-linux-gnu-gcc"
+    prefix="$(from_conda "sysroot-$1-$2" "sysroot_linux-${1#x86_}=$2")" || return 1
+    sysroot="$(realpath "$prefix/$1-conda-linux-gnu/sysroot")"
+    # With --sysroot alone, GCC still prefers the libc beside it. Its libgcc_s refers to that libc, but is not shipped.
+    printf '#!/usr/bin/env bash\nexec %s --sysroot=%q -isystem %q -B%q -L%q -L%q -Wl,--allow-shlib-undefined "$@"\n' \
+        "$compiler" "$sysroot"{,/usr/include,/usr/lib64,/usr/lib64,/lib64} >"$prefix/gcc"
+    chmod +x "$prefix/gcc"
+    export "CC_$1_unknown_linux_gnu=$prefix/gcc" "CARGO_TARGET_${1^^}_UNKNOWN_LINUX_GNU_LINKER=$prefix/gcc"
+}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# formats.sh [ARCH...]: builds the tarball, the deb and the RPM, unpacks each, and runs its server and its shell. Another
-# architecture than this machine's is cross-compiled and runs under qemu-user. run.sh tests the installation of the deb.
+# formats.sh [ARCH...]: builds the tarball, the deb, the RPM and the wheel, unpacks each, and runs its server and its shell.
+# Another architecture than this machine's is cross-compiled and runs under qemu-user. run.sh tests the installation of the deb.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 # shellcheck source=/dev/null
@@ -10,9 +10,9 @@ PROGRAM="${OXKEEPER:-${SERVER_CMD%% *}}" DIST="${CARGO_TARGET_DIR:-$ROOT/target}
 unset OXKEEPER
 [ $# -gt 0 ] || set -- "$(uname -m)"
 
-RELEASE_ARCHS="$*" RELEASE_BINARY="$PROGRAM" limited 3400 "$ROOT/scripts/release" tar deb rpm >"$WORK/release.log" 2>&1 ||
+RELEASE_ARCHS="$*" RELEASE_BINARY="$PROGRAM" limited 3400 "$ROOT/scripts/release" tar deb rpm wheel >"$WORK/release.log" 2>&1 ||
     give_up "$(tail -n 5 "$WORK/release.log")"
-if (cd "$DIST" && sha256sum --quiet --check SHA256SUMS && [ "$(grep -cE '\.(tar\.gz|deb|rpm)$' SHA256SUMS)" -ge $((3 * $#)) ]); then
+if (cd "$DIST" && sha256sum --quiet --check SHA256SUMS && [ "$(grep -cE '\.(tar\.gz|deb|rpm|whl)$' SHA256SUMS)" -ge $((4 * $#)) ]); then
     pass formats/checksums
 else
     fail formats/checksums "$(cat "$DIST/SHA256SUMS")"
@@ -35,6 +35,38 @@ check() {
     fi
 }
 
+# RHEL 8 has glibc 2.28.
+check_glibc() {
+    local newest
+    [ "${RELEASE_GLIBC:-}" != system ] || { skip "formats/glibc-$1" "RELEASE_GLIBC is system"; return; }
+    newest="$(rpm --query --requires --package "$DIST"/oxkeeper-*."$1".rpm | grep -o 'GLIBC_[0-9.]*' | sort -V | tail -n 1)"
+    if [ -n "$newest" ] && printf '%s\n' "$newest" GLIBC_2.28 | sort -VC; then
+        pass "formats/glibc-$1" "$newest"
+    else
+        fail "formats/glibc-$1" "the RPM requires '$newest'"
+    fi
+}
+
+# Both the allocator and the segments of the program must suit a kernel with 64K pages.
+check_page_size() {
+    local program="$WORK/rpm-aarch64/usr/bin/oxkeeper" runner="$WORK/rpm-aarch64/emulated" found
+    [ -x "$runner" ] || runner="$program"
+    found="$(_RJEM_MALLOC_CONF=stats_print:true "$runner" version 2>&1 | sed -n 's/^Page size: //p')"
+    found+=" $(readelf --wide --segments "$program" | awk '$1 == "LOAD" {print $NF}' | sort -u)"
+    if [ "$found" = "65536 0x10000" ]; then pass formats/64k-pages; else fail formats/64k-pages "page size and alignment: $found"; fi
+}
+
+check_wheel() {
+    local bin="$WORK/venv/bin"
+    if python3 -m venv "$WORK/venv" && "$bin/pip" install -q --no-index "$DIST"/oxkeeper-*_"$1".whl &&
+        [ "$("$bin/python" -m oxkeeper version)" = "oxkeeper $("$ROOT/scripts/version")" ]; then
+        cp "$ROOT"/scripts/zk*.sh "$bin"
+        serves "wheel-$1" "$bin"
+    else
+        fail "formats/wheel-$1" "it does not install a program of this version"
+    fi
+}
+
 for arch in "$@"; do
     debian=amd64
     [ "$arch" = x86_64 ] || debian=arm64
@@ -43,6 +75,9 @@ for arch in "$@"; do
     dpkg-deb --extract "$DIST"/oxkeeper_*_$debian.deb "$WORK/deb-$arch"
     rpm --install --root "$WORK/rpm-$arch" --nodeps --noscripts --ignorearch "$DIST"/oxkeeper-*."$arch".rpm 2>"$WORK/rpm.log"
     for format in tar deb rpm; do check "$format-$arch" "$arch" "$WORK/$format-$arch"; done
+    check_glibc "$arch"
+    [ "$arch" != aarch64 ] || check_page_size
+    [ "$arch" != "$(uname -m)" ] || check_wheel "$arch"
 done
 
 # The RPM's scripts, in a small Debian: no RPM distribution is at hand.
