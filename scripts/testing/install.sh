@@ -59,7 +59,7 @@ need_image_base() {
 install_required() {
     has ps || packages procps || return 1
     case "$1" in
-        lint) need_venv && { has git || packages git; } && linters >/dev/null ;;
+        lint | workflow) need_venv && { has git || packages git; } && linters >/dev/null ;;
         deny) need_venv && cargo_deny >/dev/null ;;
         admin | zkcli | java-matrix | kerberos | differential* | kill9 | campaigns | operations-java | kafka | hbase) need_java ;;
         tls | tls-matrix | systems) need_java && need_openssl ;;
@@ -68,11 +68,14 @@ install_required() {
         curator) need_java curator ;;
         chdb) need_java && need_venv ;;
         kazoo) need_java && need_kazoo ;;
+        test-server) need_java junit && need_kazoo ;;
         migration) need_java curator && need_kazoo ;;
         kafka-ensemble | clients) need_java curator kafka && need_kazoo ;;
         docs | docs-secured) need_java && need_ip && need_openssl && { has curl || packages curl; } ;;
         image | docker | package) need_venv && need_image_base ;;
-        formats) has rpmbuild qemu-aarch64 aarch64-linux-gnu-gcc || packages rpm qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross ;;
+        formats)
+            need_venv || return 1
+            has rpmbuild qemu-aarch64 aarch64-linux-gnu-gcc || packages rpm qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross ;;
         hbase-kerberos) need_java curator && need_kazoo && { has krb5kdc || packages krb5-kdc krb5-admin-server; } ;;
         interruptions | runbooks) need_java && { has strace || packages strace; } ;;
         helm | kubernetes) need_venv && need_ip && need_openssl ;;

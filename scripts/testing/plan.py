@@ -53,6 +53,7 @@ FAST = [
     scenario("differential", 1),
     scenario("metrics", 0.6),
     scenario("admin", 0.6),
+    scenario("test-server", 0.6),
     scenario("top", 0.6),
     scenario("java-matrix", 0.3),
     scenario("operations", 0.3),
@@ -64,6 +65,8 @@ FAST = [
 ]
 
 SLOW = [
+    Step("workflow", ("install",), ALONE),
+    Step("macos", ("toolchain",), ALONE),
     Step("semver", ("toolchain",), ALONE),
     *(scenario(name, ALONE) for name in (
         "tls-matrix", "package", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems", "active-directory",

@@ -29,7 +29,7 @@ is_chosen() { [[ " ${CHOSEN[*]} " =~ \ ($1)\  ]]; }
 
 needs_build() { [ -z "$GIVEN_SERVER" ] || is_chosen 'differential|differential-long|kill9|campaigns'; }
 step_toolchain() {
-    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|package|formats|crate|docker|upgrade|runbooks|saturation|simulation|fuzz'; then
+    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|macos|package|formats|crate|docker|upgrade|runbooks|saturation|simulation|fuzz'; then
         need_rust
     fi
 }
@@ -57,7 +57,7 @@ step_clippy() {
         cargo check --locked --examples --manifest-path compat-tests/stress/fuzz/Cargo.toml
 }
 step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --features internal-docs --no-deps --lib; }
-step_lint() { scripts/lint && python3 -B compat-tests/lib/runner_test.py; }
+step_lint() { scripts/version --check && scripts/lint && python3 -B compat-tests/lib/runner_test.py; }
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast; }
 step_seeds() { scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mutants --quick; }
 step_simulation() {
@@ -66,6 +66,7 @@ step_simulation() {
 }
 step_fuzz() { scripts/fuzz; }
 # The tool treats a hidden item as removed, so the current code shows its internal modules. No release needs its own OpenSSL here.
+# With --release-type minor it rejects every break, even if the major version has changed.
 step_semver() {
     local tool release failed=0
     tool="$(cargo_semver_checks)" || return 1
@@ -96,6 +97,7 @@ step_deny() {
 step_interface() { only_oxkeeper; compat-tests/release/interface/check.py "${SERVER_CMD% server}"; }
 step_operations() { only_oxkeeper; compat-tests/tools/operations.py "${SERVER_CMD% server}"; }
 step_operations-java() { only_oxkeeper; compat-tests/tools/operations.py "${SERVER_CMD% server}" --java; }
+step_test-server() { only_oxkeeper; compat-tests/run test-server; }
 step_top() { only_oxkeeper; compat-tests/tools/top/picture --check "${SERVER_CMD% server}"; }
 step_tls() { compat-tests/run tls openssl-conf; }
 step_kerberos() {
@@ -160,12 +162,18 @@ step_image() { compat-tests/release/image/run.sh build; }
 step_docker() { compat-tests/release/image/run.sh compile; }
 # packaged SCRIPT ARGS...: packages hold an optimized binary with its own OpenSSL, whatever the other steps test.
 packaged() {
+    [ "${RELEASE_GLIBC:-}" = system ] || use_glibc "$(uname -m)" "$OLDEST_GLIBC" || return 1
     cargo build --locked --profile quick --features vendored-openssl --bins --examples &&
         OXKEEPER="$TARGET/quick/oxkeeper" RELEASE_PROFILE=quick "$@"
 }
 step_package() { packaged compat-tests/release/package/run.sh static; }
 step_formats() { packaged compat-tests/release/package/formats.sh x86_64 aarch64; }
 step_crate() { compat-tests/release/package/crate.sh build; }
+step_macos() { compat-tests/release/macos/check.sh; }
+step_workflow() {
+    local actionlint bin
+    actionlint="$(actionlint_program)" && bin="$(linters)" && "$actionlint" -shellcheck "$bin/shellcheck" .github/workflows/*.yml
+}
 step_helm() { compat-tests/release/helm/run.sh; }
 step_kubernetes() { compat-tests/release/kubernetes/run.sh; }
 step_docs-secured() { compat-tests/release/docs/run.sh secured; }
