@@ -1,5 +1,6 @@
 //! The reasons for which self-healing keeps a member from serving, in words for the operator.
 
+use crate::config::ANY_CONFIG_FILE;
 use crate::consensus::zab::ServerId;
 use crate::wire::proto::Zxid;
 use std::fmt;
@@ -56,78 +57,114 @@ impl Guard {
             Guard::ForeignHistory { .. } | Guard::ChoiceIgnored(_) => 6,
         }]
     }
-}
 
-const IF_LOST: &str = "If that cannot happen, stop all members, run `oxkeeper recover ZOO_CFG` on the one with the newest \
-     data, and start that one first. This can lose writes, so the command first shows its plan";
+    /// Whether the member rejects the data of other members, which may have a quorum without it.
+    pub fn rejects_peers(&self) -> bool {
+        matches!(self, Guard::ForeignHistory { .. } | Guard::ChoiceIgnored(_) | Guard::Yielding)
+    }
 
-impl fmt::Display for Guard {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// The cause and the remedies. `config_file` is the path of this member's zoo.cfg as a shell word.
+    pub fn describe(&self, config_file: &str) -> String {
+        let recover = recovery_advice(config_file);
+        let choose =
+            format!("stop all members, run `oxkeeper recover --yes {config_file}` here, and start this member first");
+        let rejoin = format!("stop this member and run `oxkeeper recover --rejoin --yes {config_file}`");
         match self {
-            Guard::Damaged(why) => write!(
-                out,
+            Guard::Damaged(why) => format!(
                 "this member's data is damaged ({why}). It does not vote, and takes a snapshot from the leader as soon as a \
-                 quorum of the other members has one. {IF_LOST}"
+                 quorum of the other members has one. If that cannot happen, {recover}"
             ),
-            Guard::Standalone(after) => write!(
-                out,
+            Guard::Standalone(after) => format!(
                 "a standalone server wrote to this member's directory after {after}. The ensemble adopts those \
-                 writes if no other voter has a later transaction. Start the other voters. {IF_LOST}"
+                 writes if no other voter has a later transaction. {MISSING_VOTERS}, {recover}"
             ),
-            Guard::Incomplete(why) => write!(
-                out,
+            Guard::Incomplete(why) => format!(
                 "this member's data is incomplete ({why}). It joins a leader that has a quorum without it, and counts \
-                 when all voters are running. {IF_LOST}"
+                 when all voters take part. {MISSING_VOTERS}, {recover}"
             ),
-            Guard::Yielding => write!(
-                out,
-                "the operator has chosen another member's data, and this member waits for it to lead. Start that member \
-                 and a quorum of the voters. To keep this member's data instead, stop all members, run \
-                 `oxkeeper recover ZOO_CFG` here, and start this member first"
+            Guard::Yielding => format!(
+                "the operator has chosen another member's data, and this member waits for it to lead. That member and a \
+                 quorum of the voters must run; if they do, its log names the obstacle. To keep this member's data \
+                 instead, {choose}"
             ),
-            Guard::ChoiceIgnored(other) => write!(
-                out,
+            Guard::ChoiceIgnored(other) => format!(
                 "this member's data was restored for the whole ensemble, but server.{other} keeps its own: it has served \
                  since its start, has a later write, or does not know this procedure. Stop all members, repeat the \
-                 restore, and start this member first. To give up the restore, stop this member and run \
-                 `oxkeeper recover --rejoin ZOO_CFG`"
+                 restore, and start this member first. To give up the restore, {rejoin}"
             ),
-            Guard::NoDatabase => write!(
-                out,
+            Guard::NoDatabase => format!(
                 "this member has no data and does not vote (db.autocreate=false). It takes a snapshot from the leader as \
-                 soon as a quorum of the other members has one. {IF_LOST}. Run `oxkeeper init` only for a new ensemble, in \
-                 which no member has data"
+                 soon as a quorum of the other members has one. If that cannot happen, {recover}. Run `oxkeeper init` only \
+                 for a new ensemble, in which no member has data"
             ),
-            Guard::Empty(leader) => write!(
-                out,
+            Guard::Empty(leader) => format!(
                 "this member has no data and may have lost committed writes, so server.{leader} leads only with a quorum \
-                 of other voters, or when all voters are running. {IF_LOST}"
+                 of other voters, or when all voters take part. {MISSING_VOTERS}, {recover}"
             ),
-            Guard::EmptyVoters(ids) => write!(
-                out,
-                "the voters {ids:?} have no data or incomplete data, and do not count: a stopped voter may have committed writes that this \
-                 member lacks. Start the other voters. {IF_LOST}"
+            Guard::EmptyVoters(ids) => format!(
+                "the voters {ids:?} have no data or incomplete data, or wait for a restored member, and do not count: a \
+                 voter that takes no part may have committed writes that this member lacks. {MISSING_VOTERS}, {recover}"
             ),
-            Guard::EarlierVoters(ids) => write!(
-                out,
+            Guard::EarlierVoters(ids) => format!(
                 "the server list has changed, and the earlier voters {ids:?} may have another leader. This member leads \
                  once a majority of them follows it: restart them with the same server list. If they are gone for good, \
-                 run `touch DATA_DIR/version-2/resetMembership` on each remaining member and restart it. Writes that \
-                 only the missing voters had are then lost"
+                 {recover}"
             ),
-            Guard::Diverged(zxid, leader) => write!(
-                out,
-                "digest mismatch: after transaction {zxid}, this member's data differs from that of the leader, \
-                 server.{leader}. It rebuilds its data from its files. If they differ too, a majority decides whose data is \
-                 right, so start the other voters. {IF_LOST}"
+            Guard::Diverged(zxid, leader) => format!(
+                "digest mismatch: after transaction {zxid}, this member's data differs from that of the \
+                 leader{}. It rebuilds its data from its files. If they differ too, a majority decides whose data is \
+                 right. {MISSING_VOTERS}, {recover}",
+                if *leader < 0 { String::new() } else { format!(", server.{leader}") }
             ),
-            Guard::ForeignHistory { leader, theirs, ours } => write!(
-                out,
+            Guard::ForeignHistory { leader, theirs, ours } => format!(
                 "server.{leader} lacks committed transactions: {theirs}, but {ours}. Members have lost data, or one of the \
                  two has another ensemble's. This member keeps its files and does not follow that server. If this \
-                 member's data is right, stop all members, run `oxkeeper recover ZOO_CFG` here, and start this member \
-                 first. If the other's is right, stop this member and run `oxkeeper recover --rejoin ZOO_CFG`"
+                 member's data is right, {choose}. If the other's is right, {rejoin}"
             ),
+        }
+    }
+}
+
+const MISSING_VOTERS: &str = "Start any stopped voter. A running voter takes no part if it is damaged, has another \
+     history or waits for a restore: see its log or `oxkeeper status`. If that cannot be corrected";
+
+/// How to recover from quorum loss, as the second half of a sentence.
+pub fn recovery_advice(config_file: &str) -> String {
+    format!(
+        "stop all members, recover on the one with the newest data, and start that one first. For this member, the \
+         command is `oxkeeper recover --yes {config_file}`. It can lose writes; without --yes, it only shows its plan"
+    )
+}
+
+/// The text for readers on other hosts.
+impl fmt::Display for Guard {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.describe(ANY_CONFIG_FILE))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_guard_advises_a_complete_command() {
+        for guard in [
+            Guard::Damaged(String::new()),
+            Guard::Incomplete(String::new()),
+            Guard::Yielding,
+            Guard::ChoiceIgnored(1),
+            Guard::Standalone(Zxid::ZERO),
+            Guard::NoDatabase,
+            Guard::Empty(1),
+            Guard::EmptyVoters(vec![1]),
+            Guard::EarlierVoters(vec![1]),
+            Guard::Diverged(Zxid::ZERO, 1),
+            Guard::ForeignHistory { leader: 1, theirs: String::new(), ours: String::new() },
+        ] {
+            let text = guard.describe("/a.cfg");
+            let commands = Vec::from_iter(text.split('`').filter(|part| part.starts_with("oxkeeper recover")));
+            assert!(!commands.is_empty() && commands.iter().all(|it| it.ends_with(" --yes /a.cfg")), "{text}");
         }
     }
 }

@@ -60,7 +60,7 @@ mod tests;
 mod voter_reports;
 
 pub use contacts::Contacts;
-pub use guard::Guard;
+pub use guard::{Guard, recovery_advice};
 pub use healing::{binds, shortfall};
 pub use health::{Cause, Health, Sickness};
 pub use io::*;

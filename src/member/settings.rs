@@ -1,6 +1,6 @@
 //! The settings of a member, derived from the configuration file.
 
-use crate::config::Config;
+use crate::config::{ANY_CONFIG_FILE, Config};
 use crate::consensus::election::Pauses;
 use crate::consensus::zab::Times;
 use crate::policy::throttle::{ConnectionThrottleSettings, SessionWeights};
@@ -118,6 +118,8 @@ pub struct Settings {
     pub reaper: ReaperRules,
     pub throttle: ConnectionThrottleSettings,
     pub provider: Provider,
+    /// The path of zoo.cfg as a shell word, for the commands that the log advises. The server sets it.
+    pub config_file: String,
 }
 
 impl Settings {
@@ -179,6 +181,7 @@ impl Settings {
             },
             throttle: connection_throttle(config),
             provider,
+            config_file: ANY_CONFIG_FILE.into(),
         }
     }
 }

@@ -9,12 +9,12 @@ use super::net::endpoint::Endpoint;
 use super::{ServerError, check, clients, peers, start};
 use crate::config::{Config, Member};
 use crate::consensus::membership::parse;
-use crate::consensus::membership::startup::{RESET_FILE, is_from_reconfig};
+use crate::consensus::membership::startup::is_from_reconfig;
 use crate::consensus::zab::Voters;
 use crate::disk::markers::{MemberState, Phase};
 use crate::disk::procedures::Storage;
 use crate::disk::{Disk, DryDisk, StoreError, process_scan};
-use crate::member::binds;
+use crate::member::{binds, recovery_advice};
 use crate::os::resolver::look_up;
 use crate::state::tree::NodeId;
 use crate::wire::proto::{Zxid, acl};
@@ -23,7 +23,6 @@ use std::net::{IpAddr, SocketAddr};
 
 /// A running server may purge a file while it is read.
 const ATTEMPTS_BESIDE_A_SERVER: usize = 3;
-const RECOVER: &str = "stop all members and run `oxkeeper recover ZOO_CFG` on the one with the newest data";
 
 /// The state that a start would recover from the data directories.
 pub(crate) struct DataSummary {
@@ -39,6 +38,8 @@ pub(crate) struct DataSummary {
     pub largest_data: usize,
     /// The ACL of the root grants every permission to `world:anyone`.
     pub has_open_root: bool,
+    /// The guards that the start would meet, or the choice that it would carry out.
+    pub predictions: Vec<String>,
 }
 
 /// Loads the keys, the stores and the logins, and tries the ports and the audit log. `is_in_use`: a server runs on the
@@ -82,14 +83,17 @@ pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataS
         }
     }
     let start::Recovery { config, data, storage, .. } = result?;
-    if let Some(loss) = &data.loss {
-        tracing::error!(
+    let predictions = match (&data.loss, storage.markers().state, config.more.my_id) {
+        (Some(loss), ..) => vec![format!(
             "this member cannot use its data, and would replace it with the leader's: {loss}. If the other members \
-             cannot elect one, {RECOVER}"
-        );
-    } else if let (Some(state), Some(me), true) = (storage.markers().state, config.more.my_id, config.is_quorum()) {
-        predict_guards(&storage, &state, me, data.tree.zxid());
-    }
+             cannot elect one, {}",
+            recovery_advice(&config.tool_argument())
+        )],
+        (None, Some(state), Some(me)) if config.is_quorum() && config.self_healing_enabled() => {
+            predict(&storage, &state, me, data.tree.zxid())
+        }
+        _ => Vec::new(),
+    };
     let (tree, mut pending, mut largest_data) = (&data.tree, vec![NodeId::ROOT], 0);
     while let Some(node) = pending.pop().map(|id| tree.node(id)) {
         largest_data = largest_data.max(node.data_len());
@@ -102,42 +106,67 @@ pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataS
         snapshot_zxid: data.recovered.snapshot.as_ref().map_or(Zxid::ZERO, |(name, _)| name.zxid),
         largest_data,
         has_open_root: tree.world_permissions(tree.node(NodeId::ROOT).acl()) & acl::ALL == acl::ALL,
+        predictions,
     })
 }
 
-/// Logs the guards that the record of member `me` will cause, beside usable data that ends at `last`.
-fn predict_guards(storage: &Storage<DryDisk>, state: &MemberState, me: i64, last: Zxid) {
-    let active = &storage.config().more.ensemble;
-    if !storage.config().self_healing_enabled() || matches!(state.phase, Phase::Chosen { .. }) {
-        return;
+/// What the record of member `me` will cause, beside usable data that ends at `last`.
+fn predict(storage: &Storage<DryDisk>, state: &MemberState, me: i64, last: Zxid) -> Vec<String> {
+    let (active, config_file) = (&storage.config().more.ensemble, storage.config().tool_argument());
+    if let Some(choice) = describe_choice(state, &config_file) {
+        return Vec::from_iter(storage.heals().then_some(choice));
     }
+    let (recover, mut predictions) = (recovery_advice(&config_file), Vec::new());
     let lists = state.server_lists.iter().filter_map(|text| parse(text.as_bytes()).ok());
     let binding =
         lists.filter(|list| !is_from_reconfig(active) && binds(list, active, me)).map(|list| Voters::of(&list));
     for earlier in binding.filter(|earlier| !earlier.is_quorum(|id| active.members.contains_key(&id))) {
-        tracing::warn!(
+        predictions.push(format!(
             "this member would not lead (earlier_voters): the server list has no majority of the earlier voters {:?}, \
-             which may have another leader. If they are stopped for good, run `touch {}` on each remaining member",
+             which may have another leader. If they are stopped for good, {recover}",
             Vec::from_iter(earlier.ids()),
-            storage.dirs().snapshots.join(RESET_FILE).display()
-        );
+        ));
     }
     if !storage.heals() {
-        return;
+        return predictions;
     }
     let why = crate::member::shortfall(state, me, last, true);
     if let Some(why) = why.or_else(|| (state.phase == Phase::Rejoining).then(|| "it has yet to synchronize".into())) {
-        tracing::warn!(
+        predictions.push(format!(
             "this member's data may be incomplete ({why}), so it would serve only with a quorum of other members, or \
-             when all voters are running. If that cannot happen, {RECOVER}"
-        );
+             when all voters run and none is damaged. If that cannot happen, {recover}"
+        ));
     } else if let Some(after) = state.standalone_writes_after(last) {
-        tracing::warn!(
+        predictions.push(format!(
             "a standalone server wrote to this member's data after {after}. Start this member before the others: its \
              writes are kept only if they have committed none since. To keep them in any case, stop all members and run \
-             `oxkeeper recover ZOO_CFG` here"
-        );
+             `oxkeeper recover --yes {config_file}` here"
+        ));
     }
+    predictions.extend(state.disputed.map(|(zxid, _)| describe_dispute(Zxid(zxid))));
+    predictions
+}
+
+/// What a start does if the operator has chosen this member's data. `config_file` is a shell word.
+pub(crate) fn describe_choice(state: &MemberState, config_file: &str) -> Option<String> {
+    let Phase::Chosen { rolls_back } = state.phase else { return None };
+    // Earlier releases recorded no time.
+    let time = jiff::Timestamp::from_millisecond(state.lineage.chosen_ms()).ok().filter(|it| it.as_millisecond() > 0);
+    let when = time.map_or_else(String::new, |time| format!(" at {time}"));
+    let exception = if rolls_back { "" } else { ", or one of them has all of this data and more" };
+    Some(format!(
+        "a restore or recovery chose this data for the whole ensemble{when}. Starting this member replaces the data of \
+         the others, unless they already serve or have written since{exception}. To give up the choice and take their \
+         data, run `oxkeeper recover --rejoin --yes {config_file}` while this member is stopped"
+    ))
+}
+
+/// What a start does with a digest mismatch that the member has recorded.
+pub(crate) fn describe_dispute(zxid: Zxid) -> String {
+    format!(
+        "after transaction {zxid}, this member's data differed from that of its leader, and either may \
+         be right. The member starts with its data, and serves once a majority has decided, so start all voters"
+    )
 }
 
 /// Whether two listeners on one host exclude each other.

@@ -21,10 +21,11 @@ mod tests;
 mod tls;
 mod tree_lock;
 
+pub(crate) use crate::member::recovery_advice;
 pub use admin::http::AdminRefused;
 pub(crate) use disk_threads::restart::forbid_restart;
 pub use disk_threads::restart::start_over;
-pub(crate) use dry_run::{DataSummary, dry_run_recovery, dry_run_settings};
+pub(crate) use dry_run::{DataSummary, describe_choice, describe_dispute, dry_run_recovery, dry_run_settings};
 pub use full_disk::wait_for_space;
 
 use crate::config::Config;

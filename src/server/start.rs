@@ -158,8 +158,11 @@ pub(super) fn load(
         markers: storage.markers(),
     };
     let now = crate::member::Stall::default().now(clock.now_us(), clock.wall_ms());
-    let member =
-        Member::new(Settings::new(&config, reactors as u16, provider_of(&config)), recovered, rand::random(), now);
+    let settings = Settings {
+        config_file: config.tool_argument(),
+        ..Settings::new(&config, reactors as u16, provider_of(&config))
+    };
+    let member = Member::new(settings, recovered, rand::random(), now);
     let driver = Arc::new(Driver::new((member, data.tree), membership, storage.clone(), reactors, clock, audit));
 
     let disk_metrics = Arc::new(DiskMetrics::new(provider_of(&config)));

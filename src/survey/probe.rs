@@ -25,7 +25,11 @@ impl Prober {
     /// `server` is `host:port`.
     pub(crate) fn report(&self, server: &str) -> io::Result<Report> {
         let deadline = Instant::now() + self.timeout;
-        let response = self.ask(server, REPORT_REQUEST, deadline)?;
+        let response = match self.ask(server, REPORT_REQUEST, deadline) {
+            // A member closes its connections when its role changes.
+            first if is_closed(&first) => self.ask(server, REPORT_REQUEST, deadline)?,
+            first => first?,
+        };
         if response.starts_with('{') {
             return Ok(serde_json::from_str(&response)?);
         }
@@ -75,6 +79,15 @@ impl Prober {
             }
         };
         response.map_err(|error| if error.kind() == io::ErrorKind::WouldBlock { timed_out() } else { error })
+    }
+}
+
+/// Whether the server has accepted the connection, and closed it without a response.
+fn is_closed(response: &io::Result<String>) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    match response {
+        Ok(text) => text.is_empty(),
+        Err(error) => matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof),
     }
 }
 

@@ -211,3 +211,17 @@ fn java_members_are_found_through_a_session_and_one_that_hangs_is_down() {
     assert_eq!(rows.collect::<Vec<_>>(), expected);
     assert_eq!(status.summary, "server.2 leads, 2 of 3 voters are synced; the next failure loses the quorum");
 }
+
+#[test]
+fn a_connection_that_closes_without_a_response_is_tried_again() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        drop(listener.accept());
+        let (mut socket, _) = listener.accept().unwrap();
+        socket.read_exact(&mut vec![0; super::report::REPORT_REQUEST.len()]).unwrap();
+        socket.write_all(super::probe::NOT_SERVING.as_bytes()).unwrap();
+    });
+    let prober = Prober { tls: None, timeout: Duration::from_secs(60) };
+    assert!(!prober.report(&address).unwrap().role.serves());
+}

@@ -62,6 +62,8 @@ pub struct Finding {
 pub enum Category {
     /// A problem of the configuration, not of the data.
     Configuration,
+    /// A guard that a start would meet, or a choice that it would carry out.
+    Prediction,
     /// A problem without a harmless explanation.
     Fault,
     /// An incomplete write. A crash and a server that is still writing look the same.

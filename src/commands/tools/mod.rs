@@ -162,11 +162,15 @@ fn refuse_without_log(named: &Path, dirs: &Dirs, log_dir: Option<&Path>, option:
         && dirs.logs == dirs.snapshots
         && dirs.list_logs(&RealDisk).is_ok_and(|logs| logs.is_empty())
     {
-        return Err(Failure::new(format!(
-            "{}: no transaction log found: {}",
-            dirs.logs.display(),
-            no_log_advice(option)
-        )));
+        let advice = match named.file_name().filter(|_| named.parent().is_some_and(|it| it.ends_with("version-2"))) {
+            Some(name) => format!(
+                "if the server's dataLogDir has a version-2/{}, pass that with {option}; otherwise pass this directory \
+                 with {option}",
+                name.display()
+            ),
+            None => no_log_advice(option),
+        };
+        return Err(Failure::new(format!("{}: no transaction log found: {advice}", dirs.logs.display())));
     }
     Ok(())
 }

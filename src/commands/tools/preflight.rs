@@ -13,8 +13,9 @@ use serde_json::{Value, json};
 use tracing_subscriber::layer::SubscriberExt;
 
 use super::in_use;
-use super::log_check::{Finding, Level};
+use super::log_check::{Category, Finding, Level};
 use super::output::{Failure, Output};
+use super::tool_disk::abandoned_staging;
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
 use crate::os::platform;
@@ -97,6 +98,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     findings.extend(sign.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
     findings.extend(java_differences(file, &config, &system, &dirs));
     findings.extend(exposures(&config));
+    findings.extend(abandoned_staging(&dirs));
     let is_in_use = sign.is_some();
     // The packages' unit does not run as root, even if the server that it replaces does.
     let stays_root = args.user.is_none() && is_in_use && !is_service(file) && is_served_by_root(&config);
@@ -151,6 +153,8 @@ fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option
     let level = |text: &str| if is_unfinished(text) { Level::Fine } else { Level::Warning };
     findings.extend(logged.into_iter().map(|text| Finding::new(level(&text), text)));
     let data = loaded.map_err(|error| findings.push(Finding::new(Level::Risk, error.to_string()))).ok()?;
+    findings
+        .extend(data.predictions.iter().map(|text| Finding::new(Level::Warning, text).category(Category::Prediction)));
     findings.extend(data.tree.map(|(zxid, nodes)| match zxid.0 > 0 {
         true => note(format!("the data loads: {nodes} znodes at zxid {zxid}")),
         false => note(format!("there are no transactions in {} yet", config.data_dir.display())),

@@ -1,4 +1,4 @@
-//! What `recover`, `restore`, `init` and `doctor` share of the real file system: owners, permissions and the
+//! What `recover`, `restore`, `init`, `check` and `doctor` share of the real file system: owners, permissions and the
 //! subdirectories of `version-2`. Must not depend on any of these tools.
 
 use std::fs;
@@ -6,13 +6,23 @@ use std::io::Read;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
+use super::log_check::{Finding, Level};
 use super::output::{ProgressReader, bar};
-use crate::disk::procedures::disaster_recovery::{ASIDE, ToolDisk};
+use crate::config::{ANY_CONFIG_FILE, shell_word};
+use crate::disk::markers::RECOVERY_JOURNAL;
+use crate::disk::procedures::disaster_recovery::{ASIDE, STAGING, ToolDisk};
 use crate::disk::{Dirs, Disk, Privacy, RealDisk, restore_placeholder};
 
-/// How to go back to the data in one of [`data_set_aside`].
-pub const UNDO: &str =
-    "To use this data again, run `oxkeeper recover --rejoin`, and move these files back up one level";
+/// The zoo.cfg for an advised command, if the operator has `named` one and not a directory.
+pub fn config_argument(named: &Path) -> String {
+    if named.is_file() { shell_word(named) } else { ANY_CONFIG_FILE.into() }
+}
+
+/// How to go back to the data that was set aside in `dir`.
+pub fn undo_advice(dir: &Path, config_file: &str) -> String {
+    let dir = shell_word(dir);
+    format!("To take all members back to this data, stop them and run `oxkeeper restore {dir} {config_file} --replace`")
+}
 
 impl ToolDisk for RealDisk {
     /// Errors are ignored, because only root may change the owner.
@@ -49,4 +59,21 @@ pub fn remove_staging(dirs: &Dirs) {
     for dir in [&dirs.logs, &dirs.snapshots] {
         let _ = fs::remove_dir_all(dir.join(restore_placeholder::STAGING));
     }
+}
+
+/// Reports the staging directories of an interrupted `restore` or `recover` that do not keep a server from starting.
+pub fn abandoned_staging(dirs: &Dirs) -> Option<Finding> {
+    let in_both = |name| [dirs.snapshots.join(name), dirs.logs.join(name)];
+    let paths = [STAGING, restore_placeholder::STAGING].into_iter().flat_map(in_both);
+    let mut found = Vec::from_iter(paths.filter(|path| path.is_dir()).map(|path| shell_word(&path)));
+    found.dedup();
+    // A journal either stops the start, or is out of date because a server has written since.
+    let has_journal = dirs.snapshots.join(RECOVERY_JOURNAL).is_file();
+    if found.is_empty() || has_journal || restore_placeholder::is_unfinished(&RealDisk, dirs).ok()? {
+        return None;
+    }
+    let text = "a restore or recovery was interrupted here, or is still running. A server starts on the files in place, \
+                which may be the old data";
+    let remedy = format!("Repeat that command if you still want its result. Otherwise run `rm -r {}`", found.join(" "));
+    Some(Finding::new(Level::Warning, text).remedy(remedy))
 }

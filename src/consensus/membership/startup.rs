@@ -26,7 +26,7 @@ pub(crate) enum Refusal {
         "the configured server list is older than the membership in the data directory, and starting with it could give \
          the ensemble two leaders. The data holds: {}. If that ensemble still exists, configure these server lines. To \
          replace it on purpose (after quorum loss, or for a new ensemble), stop its other members, run `touch {}` and start again",
-        .held.to_string().replace('\n', " "), .reset.display()
+        .held.to_string().replace('\n', " "), crate::config::shell_word(.reset)
     )]
     Outdated { held: Box<Ensemble>, reset: PathBuf },
     #[error(

@@ -169,7 +169,7 @@ impl Dirs {
              volume) of dataLogDir, or move the logs there. If the logs no longer exist, create the directory: \
              `mkdir -p {}`",
             newest.name,
-            self.logs.display(),
+            crate::config::shell_word(&self.logs),
         );
         Ok(Some(StoreError::Folder { path: self.logs.clone(), why }))
     }

@@ -201,9 +201,9 @@ impl<S: SharedTree> Step<'_, S> {
             healing.reported_ms = Some(now_ms - REPORT_INTERVAL_MS + JOIN_MS);
         } else if is_new || healing.reported_ms.is_none_or(|at_ms| now_ms - at_ms >= REPORT_INTERVAL_MS) {
             healing.reported_ms = Some(now_ms);
-            tracing::error!("not serving: {guard}");
+            tracing::error!("not serving: {}", guard.describe(&self.member.settings.config_file));
         }
-        healing.guard = Some(guard);
+        self.healing().guard = Some(guard);
     }
 
     /// Runs with the periodic checks.

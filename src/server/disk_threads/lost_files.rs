@@ -183,12 +183,15 @@ impl Rescue {
         // A recursive removal may still be running, so check that the snapshot survives for a moment.
         std::thread::sleep(CHECK_INTERVAL);
         fs::metadata(snapshot).map_err(StoreError::io(snapshot, "find the saved snapshot"))?;
+        let backup = displaced.iter().find(|dir| dir.starts_with(&dirs.snapshots));
         tracing::warn!(
-            snapshot = %snapshot.display(),
-            ?displaced,
-            "the state is saved; any other files of the data directories were moved to the displaced-* subdirectories. \
-             If they are a backup to restore, stop the server and run `oxkeeper restore --replace DISPLACED ZOO_CFG`"
-        );
+                    snapshot = %snapshot.display(),
+                    ?displaced,
+                    "the state is saved; any other files of the data directories were moved to the displaced-* subdirectories. \
+                     If they are a backup to restore, stop the server and run `oxkeeper restore --replace {} {}`",
+        backup.map_or_else(|| "DISPLACED".into(), |dir| crate::config::shell_word(dir)),
+         storage.config().tool_argument()
+                );
         Ok(snapshot.clone())
     }
 }

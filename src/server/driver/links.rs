@@ -55,7 +55,9 @@ impl State {
             Output::SendVote { to, notification, extension } => election.send(to, &notification, extension.as_ref()),
             Output::RedialVoters { after_ms } => election.redial(after_ms),
             Output::NoQuorum { seconds } => {
-                if let Some(why) = self.member.explain_election(|peer| election.is_connected(peer)) {
+                if let Some(guard) = self.member.guard().filter(|guard| guard.rejects_peers()) {
+                    tracing::warn!(seconds, guard = guard.label(), "still LOOKING: a guard keeps this member out");
+                } else if let Some(why) = self.member.explain_election(|peer| election.is_connected(peer)) {
                     tracing::warn!(seconds, why, "still LOOKING: no quorum");
                 }
             }

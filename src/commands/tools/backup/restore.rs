@@ -65,7 +65,7 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     let replaced = args.replace.then(|| config_to_replace(&args.dir)).transpose()?;
     // Reading a large source takes long, so servers are kept out first.
     let destination = Destination::claim(&to, args.replace)?;
-    let source = match single_snapshot(args).and_then(|single| single.map_or_else(|| source(args), Ok)) {
+    let source = match single_snapshot(args).and_then(|single| single.map_or_else(|| source(args, &to), Ok)) {
         Ok(source) => source,
         Err(failure) => {
             destination.release();
@@ -89,6 +89,7 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
         }
     };
     let aside = Some(to.snapshots.join(aside_at(wall_ms))).filter(|aside| aside.is_dir());
+    let logs_aside = Some(to.logs.join(aside_at(wall_ms))).filter(|aside| to.logs != to.snapshots && aside.is_dir());
     let made = copied.time_ms.map_or_else(String::new, |ms| format!(", written {}", rfc3339(ms)));
     let (nodes, digest) = (copied.nodes(), copied.replay.tree.digest());
     if args.json {
@@ -96,6 +97,7 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
             "dataDir": data_dir.to_string_lossy(), "zxid": copied.zxid.to_string(), "nodes": nodes,
             "digest": format!("{digest:#x}"), "differences": copied.differences(),
             "setAsideIn": aside.as_ref().map(|aside| aside.to_string_lossy()),
+            "logsSetAsideIn": logs_aside.as_ref().map(|aside| aside.to_string_lossy()),
         });
         writeln!(out, "{result}")?;
     } else {
@@ -108,11 +110,14 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     if let Some(aside) = aside {
         print_diagnostic(&format!("The old files are in {}", aside.display()));
     }
+    if let Some(aside) = logs_aside {
+        print_diagnostic(&format!("The old transaction logs are in {}", aside.display()));
+    }
     if let Some(config) = replaced {
         if config.is_quorum() {
             print_diagnostic(
                 "Start this member, and the others once it answers: they take its data. Members that run Apache \
-                 ZooKeeper or an earlier release need `oxkeeper recover --rejoin` first",
+                 ZooKeeper or an earlier release need `oxkeeper recover --rejoin --yes` with their zoo.cfg first",
             );
         }
     } else if args.new_ensemble {
@@ -120,7 +125,7 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     } else if read_epoch(&RealDisk, &to, EpochFile::Current)?.is_some() {
         print_diagnostic(
             "This is the data of a member of an ensemble. If the other members have later data, do not start it with \
-             them: run `oxkeeper recover --rejoin` on it first. If all members have lost their data, \
+             them: run `oxkeeper recover --rejoin --yes` with its zoo.cfg first. If all members have lost their data, \
              use --replace on one member, or --new-ensemble on each",
         );
     }
@@ -174,8 +179,18 @@ struct Source {
     target: Zxid,
 }
 
-fn source(args: &RestoreArgs) -> Result<Source, Failure> {
-    let from = resolve_dirs(&args.backup, args.from_log_dir.as_deref())?;
+/// The logs that belong to `dir`, if that is a subdirectory such as `kept-1` of the server with the directories `own`.
+fn logs_set_aside(dir: &Path, own: &Dirs) -> Option<PathBuf> {
+    let dir = dir.canonicalize().ok()?;
+    let is_own = dir.parent()? == own.snapshots.canonicalize().ok()?;
+    Some(own.logs.join(dir.file_name()?)).filter(|logs| is_own && own.logs != own.snapshots && logs.is_dir())
+}
+
+fn source(args: &RestoreArgs, to: &Dirs) -> Result<Source, Failure> {
+    let mut from = resolve_dirs(&args.backup, args.from_log_dir.as_deref())?;
+    if args.from_log_dir.is_none() && from.list_logs(&RealDisk).is_ok_and(|logs| logs.is_empty()) {
+        from.logs = logs_set_aside(&args.backup, to).unwrap_or(from.logs);
+    }
     if !from.snapshots.is_dir() {
         return Err(Failure::new(format!("{}: there is neither a backup nor a data directory", args.backup.display())));
     }

@@ -1,20 +1,29 @@
 //! Checks the epoch files, the state record and myid against the data, as a member does at startup.
 
-use super::{Finding, Level, Report};
+use super::{Category, Finding, Level, Report};
 use crate::commands::tools::output::Failure;
-use crate::commands::tools::tool_disk::{UNDO, data_set_aside};
+use crate::commands::tools::tool_disk::{abandoned_staging, data_set_aside, undo_advice};
 use crate::disk::markers::{Damage, Phase, Record};
 use crate::disk::procedures::disaster_recovery::is_interrupted;
 use crate::disk::{
     Dirs, EpochFile, EpochRepair, KEPT_REASON, RealDisk, Recovered, Shortfall, examine_epochs, folder_of, kept,
     read_epoch,
 };
+use crate::server::{describe_choice, recovery_advice};
 use crate::wire::proto::Zxid;
 
-const DAMAGED: &str = "Start the member: it takes a snapshot from the leader. If the other members cannot elect one, run \
-     `oxkeeper recover`";
-const INCOMPLETE: &str = "Start the member: it serves with a quorum of other members, or when all voters are running. If \
-     that cannot happen, run `oxkeeper recover`";
+fn if_damaged(report: &Report) -> String {
+    let recover = recovery_advice(&report.config_file);
+    format!("Start the member: it takes a snapshot from the leader. If the other members cannot elect one, {recover}")
+}
+
+pub fn if_incomplete(report: &Report) -> String {
+    format!(
+        "Start the member: it serves with a quorum of other members, or when all voters run and none is damaged. If that \
+         cannot happen, {}",
+        recovery_advice(&report.config_file)
+    )
+}
 
 /// Adds the findings about these files. A standalone server has none of them.
 pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
@@ -31,9 +40,8 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
             let text = examined.map_or_else(|error| error.cause(), |_| "an epoch file is missing or too low".into());
             report.findings.push(match is_exact {
                 true => Finding::new(Level::Warning, text).remedy("The next start repairs it from the state record"),
-                false => {
-                    Finding::new(Level::Risk, format!("the member has lost its epochs: {text}")).remedy(INCOMPLETE)
-                }
+                false => Finding::new(Level::Risk, format!("the member has lost its epochs: {text}"))
+                    .remedy(if_incomplete(report)),
             });
         }
         (None, Err(error)) => {
@@ -47,8 +55,8 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
             if accepted.is_some() != current.is_some() {
                 let missing = if accepted.is_some() { "currentEpoch" } else { "acceptedEpoch" };
                 let text = format!("{missing} is missing, and a member that forgets its epoch can follow two leaders");
-                let remedy =
-                    "The next start recreates it from the data. If the file was lost, run `oxkeeper recover --rejoin`";
+                let rejoin = report.rejoin_command();
+                let remedy = format!("The next start recreates it from the data. If the file was lost, run {rejoin}");
                 report.findings.push(Finding::new(Level::Warning, text).remedy(remedy));
             }
         }
@@ -56,18 +64,20 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     check_record(record, last, report);
     if is_interrupted(&RealDisk, dirs) {
         let finding =
-            Finding::new(Level::Warning, "`oxkeeper recover` was interrupted while it changed these files".to_owned());
+            Finding::new(Level::Warning, "a restore or recovery was interrupted while it changed these files");
         report.findings.push(finding.remedy("Run the same command again before you start the server"));
     }
+    report.findings.extend(abandoned_staging(dirs));
     for dir in data_set_aside(dirs) {
-        let text = format!("{}: data that `oxkeeper recover` has set aside. {UNDO}", dir.display());
-        report.findings.push(Finding::new(Level::Fine, text));
+        let text = format!("{}: data that a restore or recovery has set aside", dir.display());
+        report.findings.push(Finding::new(Level::Fine, text).remedy(undo_advice(&dir, &report.config_file)));
     }
     for aside in kept(&RealDisk, dirs) {
         let reason = crate::config::text::read(&aside.snapshots.join(KEPT_REASON)).unwrap_or_default();
         let reason = reason.trim().escape_debug();
         let text = format!("{aside}: replaced data that may be the only copy of acknowledged writes ({reason})");
-        let remedy = "`oxkeeper restore` reads it. No purge removes it: delete it when you no longer need it";
+        let undo = undo_advice(&aside.snapshots, &report.config_file);
+        let remedy = format!("{undo}. No purge removes it: delete it when you no longer need it");
         report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
     }
     let my_id = folder_of(&dirs.snapshots).join("myid");
@@ -90,31 +100,42 @@ pub fn check_shortfall(recovered: &Recovered, unreached: Option<Zxid>, report: &
         return false;
     };
     let (who, remedy) = match record.markers.state {
-        Some(_) => ("member", INCOMPLETE),
-        None => ("server", "A server starts without the later transactions"),
+        Some(_) => ("member", if_incomplete(report)),
+        None => ("server", "A server starts without the later transactions".into()),
     };
     let text = format!("the data ends at {}, but the {who} had transaction {reached}", recovered.last_zxid);
     let parts = if is_fuzzy { "; the snapshot contains some of the missing ones in part" } else { "" };
     report.findings.push(match excuse {
         Some(excuse) => Finding::new(Level::Warning, format!("{}: {text}{parts}", excuse.describe())).remedy(remedy),
-        None => Finding::new(Level::Risk, text).remedy(DAMAGED),
+        None => Finding::new(Level::Risk, text).remedy(if_damaged(report)),
     });
     is_fuzzy
 }
 
 /// Reports the condition of the state record, and what it says about data that ends at `last`.
 fn check_record(record: Record, last: Zxid, report: &mut Report) {
-    let remedy = if record.is_lost { INCOMPLETE } else { "The next start or scrubbing pass writes the file again" };
+    let remedy = if record.is_lost {
+        if_incomplete(report)
+    } else {
+        "The next start or scrubbing pass writes the file again".into()
+    };
     for Damage { path, what } in &record.damage {
-        report.findings.push(Finding::new(Level::Warning, format!("{}: {what}", path.display())).remedy(remedy));
+        report.findings.push(Finding::new(Level::Warning, format!("{}: {what}", path.display())).remedy(&remedy));
     }
     let Some(state) = record.markers.state else { return };
-    if let Phase::Replacing(why) = &state.phase {
+    // Only zoo.cfg shows whether a directory that was last used by a standalone server will start as a member.
+    let is_standalone = state.standalone_after.is_some();
+    let predict = |is_note: bool, text: &str| {
+        Finding::new(if is_note { Level::Fine } else { Level::Warning }, text).category(Category::Prediction)
+    };
+    if let Some(choice) = describe_choice(&state, &report.config_file) {
+        report.findings.push(predict(*state.accepted.end() == 0, &choice));
+    } else if let Phase::Replacing(why) = &state.phase {
         let text = format!("the member has marked its data as lost (dataLost): {}", why.escape_debug());
-        report.findings.push(Finding::new(Level::Risk, text).remedy(DAMAGED));
+        report.findings.push(Finding::new(Level::Risk, text).remedy(if_damaged(report)));
     } else if state.phase == Phase::Rejoining || last.0 < state.acknowledged {
         let text = "the member may lack transactions that it has acknowledged, until it has synchronized";
-        report.findings.push(Finding::new(Level::Fine, text).remedy(INCOMPLETE));
+        report.findings.push(predict(is_standalone, text).remedy(if_incomplete(report)));
     }
     if let Some(after) = state.standalone_writes_after(last) {
         let (level, text) = match after {

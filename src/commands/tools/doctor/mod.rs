@@ -13,11 +13,14 @@ use clap::Args;
 
 use super::log_check::{self, Category, Finding, Level, LogReport, TORN_TAIL};
 use super::output::{Failure, Output};
+use super::tool_disk::config_argument;
 use super::{OWNERS, in_use, path_exists, unreadable};
+use crate::disk::markers::Markers;
 use crate::disk::{
-    Dirs, Disk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError, Watermark,
-    examine_end, is_incomplete, misplaced_logs,
+    Dirs, Disk, DryDisk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError,
+    Watermark, examine_end, is_incomplete, lower_watermark, misplaced_logs,
 };
+use crate::server::describe_dispute;
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
@@ -57,28 +60,34 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
             return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
         }
     }
-    let mut report = diagnose(&super::resolve_dirs(&args.dir, args.log_dir.as_deref())?)?;
+    let mut report = diagnose(&super::resolve_dirs(&args.dir, args.log_dir.as_deref())?, config_argument(&args.dir))?;
     if args.dir.is_file() {
         // A second load would only repeat a finding about the data, or look for the logs elsewhere.
         let loads_data = report.level() < Level::Risk && args.log_dir.is_none();
-        let of_start =
-            super::preflight::examine(&args.dir, &[], loads_data).into_iter().map(|finding| match finding.level {
-                Level::Risk => Finding {
-                    text: format!("a server refuses to start: {}", finding.text),
-                    category: Category::Configuration,
-                    ..finding
-                },
-                // The verdict is about the data, and whether a server starts.
-                _ => Finding { level: Level::Fine, ..finding },
-            });
+        if loads_data {
+            // The dry run knows the configuration, so its predictions are the better ones.
+            report.findings.retain(|finding| finding.category != Category::Prediction);
+        }
+        let mut of_start = super::preflight::examine(&args.dir, &[], loads_data);
+        of_start.retain(|finding| !report.findings.contains(finding));
+        let of_start = of_start.into_iter().map(|finding| match finding.level {
+            Level::Risk => Finding {
+                text: format!("a server refuses to start: {}", finding.text),
+                category: Category::Configuration,
+                ..finding
+            },
+            _ if finding.category == Category::Prediction => finding,
+            // The verdict is about the data, and whether a server starts and serves.
+            _ => Finding { level: Level::Fine, ..finding },
+        });
         report.findings.extend(of_start);
     }
     Ok(report)
 }
 
 /// Runs all checks on the data directories.
-pub fn diagnose(dirs: &Dirs) -> Result<Report, Failure> {
-    let mut report = Report::new(dirs, in_use::evidence(dirs));
+pub fn diagnose(dirs: &Dirs, config_file: String) -> Result<Report, Failure> {
+    let mut report = Report::new(dirs, config_file, in_use::evidence(dirs));
     // After an interrupted save from memory, the files in place are not those that a server would load.
     crate::disk::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
     if let Err(error) = crate::disk::restore_placeholder::refuse_unfinished(&RealDisk, dirs) {
@@ -196,20 +205,41 @@ fn odd_suffix(name: &str) -> bool {
 /// Runs recovery in memory, and uses its result to rate the findings about single files.
 fn check_recovery(dirs: &Dirs, report: &mut Report) {
     let mut replay = Replay::new(Tree::new(OWNERS, true));
+    let without_logs = accept_deleted_logs(dirs);
     let result = match [&dirs.snapshots, &dirs.logs].into_iter().find(|dir| !dir.is_dir()) {
         Some(dir) => Err(misplaced_logs(&RealDisk, dirs).ok().flatten().unwrap_or_else(|| StoreError::Folder {
             path: dir.clone(),
             why: "this data directory is missing, but the other one exists".into(),
         })),
-        None => examine_end(&RealDisk, dirs, &RecoverOptions::default(), &mut replay),
+        None => match &without_logs {
+            Some((disk, _)) => examine_end(disk, dirs, &RecoverOptions::default(), &mut replay),
+            None => examine_end(&RealDisk, dirs, &RecoverOptions::default(), &mut replay),
+        },
     };
-    let is_fuzzy =
-        result.as_ref().is_ok_and(|(recovered, unreached)| epochs::check_shortfall(recovered, *unreached, report));
+    let is_fuzzy = match (&result, without_logs) {
+        (Ok((recovered, _)), Some((_, durable))) => {
+            let last = recovered.last_zxid;
+            let text = format!(
+                "the transaction logs were deleted: the data ends at {last}, but the member had transaction {durable}"
+            );
+            report.findings.push(Finding::new(Level::Warning, text).remedy(epochs::if_incomplete(report)));
+            true
+        }
+        (Ok((recovered, unreached)), None) => epochs::check_shortfall(recovered, *unreached, report),
+        (Err(_), _) => false,
+    };
     match result.map(|(recovered, _)| recovered) {
         Ok(recovered) if recovered.fresh != Fresh::No => report.findings.push(empty(dirs)),
         Ok(recovered) => match replay.diverged_at().filter(|_| !matches!(is_incomplete(&RealDisk, dirs), Ok(true))) {
             Some(zxid) => {
-                refused(&StoreError::diverged(&RealDisk, dirs, zxid), &replay, report);
+                if let Some((at, _)) = Markers::read(&RealDisk, dirs).dispute_at(zxid) {
+                    let finding = Finding::new(Level::Warning, describe_dispute(Zxid(at)));
+                    report.findings.push(finding.category(Category::Prediction));
+                    (replay.digest_mismatches, replay.compared) = (0, None);
+                    loaded(recovered, replay, is_fuzzy, report);
+                } else {
+                    refused(&StoreError::diverged(&RealDisk, dirs, zxid), &replay, report);
+                }
                 // The digests do not show where the history went wrong.
                 report.safe = None;
             }
@@ -217,6 +247,18 @@ fn check_recovery(dirs: &Dirs, report: &mut Report) {
         },
         Err(error) => refused(&error, &replay, report),
     }
+}
+
+/// A member whose logs were all deleted starts with its snapshot. Returns the files as that start reads them, and the
+/// last transaction that the logs had.
+fn accept_deleted_logs(dirs: &Dirs) -> Option<(DryDisk, Zxid)> {
+    if !is_member(dirs) || !dirs.list_logs(&RealDisk).ok()?.is_empty() {
+        return None;
+    }
+    let (disk, last) = (DryDisk::default(), dirs.list_snapshots(&RealDisk).ok()?.first()?.zxid);
+    let durable = Watermark::read(&RealDisk, dirs).missing_after(last, i64::MIN)?;
+    lower_watermark(&disk, dirs, last).ok()?;
+    Some((disk, durable))
 }
 
 fn refused(error: &StoreError, replay: &Replay, report: &mut Report) {
@@ -256,8 +298,10 @@ fn loaded(recovered: Recovered, replay: Replay, is_fuzzy: bool, report: &mut Rep
     if !is_fuzzy {
         check_fuzzy_range(&recovered, report);
     }
-    check_unlogged_changes(&recovered, report);
-    if report.logs.is_empty() {
+    if !is_fuzzy || !report.logs.is_empty() {
+        check_unlogged_changes(&recovered, report);
+    }
+    if report.logs.is_empty() && !is_fuzzy {
         let text = format!("there is a snapshot of {base}, but no log at all: any later writes are missing");
         let elsewhere = if report.dirs.logs == report.dirs.snapshots {
             "Otherwise restore the logs. If they are in a dataLogDir, pass zoo.cfg or --log-dir"
@@ -322,7 +366,7 @@ fn check_fuzzy_range(recovered: &Recovered, report: &mut Report) {
              part",
             name.name, seen.latest
         );
-        let remedy = "Restore the missing logs, or run `oxkeeper recover --rejoin` on a member of an ensemble";
+        let remedy = format!("Restore the missing logs, or run {} on a member of an ensemble", report.rejoin_command());
         report.findings.push(Finding::new(Level::Risk, text).remedy(remedy));
     } else if let Some(ended) = summary.seen().filter(|ended| *ended > last) {
         let text = format!(
@@ -352,7 +396,8 @@ fn check_unlogged_changes(recovered: &Recovered, report: &mut Report) {
              have reappeared",
             snapshot.name, snapshot.latest
         );
-        let remedy = "On a member of an ensemble, run `oxkeeper recover --rejoin`. On a standalone server, compare with a backup";
+        let rejoin = report.rejoin_command();
+        let remedy = format!("On a member of an ensemble, run {rejoin}. On a standalone server, compare with a backup");
         found.push(Finding::new(Level::Risk, text).remedy(remedy));
     }
     report.findings.extend(found);

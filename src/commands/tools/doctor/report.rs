@@ -29,6 +29,8 @@ pub struct State {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
     pub dirs: Dirs,
+    /// The zoo.cfg in advised commands, as a shell word.
+    pub config_file: String,
     /// The evidence that a server is using the directories, if there is any.
     pub held_by: Option<String>,
     /// The newest first.
@@ -46,9 +48,10 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn new(dirs: &Dirs, held_by: Option<String>) -> Self {
+    pub fn new(dirs: &Dirs, config_file: String, held_by: Option<String>) -> Self {
         Report {
             dirs: dirs.clone(),
+            config_file,
             held_by,
             snapshots: Vec::new(),
             logs: Vec::new(),
@@ -57,6 +60,11 @@ impl Report {
             state: None,
             findings: Vec::new(),
         }
+    }
+
+    /// The command that makes this member take the leader's data.
+    pub fn rejoin_command(&self) -> String {
+        format!("`oxkeeper recover --rejoin --yes {}`", self.config_file)
     }
 
     /// Lowers incomplete writes to notes if a server is running, because it may still be writing those files.

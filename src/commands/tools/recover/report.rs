@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::plan::{Plan, Start, Work};
 use super::{Member, Recover};
 use crate::commands::tools::output::{Failure, Output, rfc3339};
-use crate::commands::tools::tool_disk::UNDO;
+use crate::commands::tools::tool_disk::{config_argument, undo_advice};
 use crate::disk::procedures::disaster_recovery::{History, Source};
 use crate::wire::proto::Zxid;
 
@@ -75,7 +75,7 @@ pub fn text(members: &[Member], plan: Option<&Plan<'_>>, out: &mut Output) -> Re
         }
         member.files.superseded.iter().try_for_each(|history| describe("superseded data", history, out))?;
         for dir in &member.set_aside {
-            writeln!(out, "  not compared: {}. {UNDO}", dir.display())?;
+            writeln!(out, "  not compared: {}. {}", dir.display(), undo_advice(dir, &config_argument(&member.name)))?;
         }
     }
     if let Some(plan) = plan {
@@ -104,7 +104,7 @@ pub fn conclusion(args: &Recover, out: &mut Output) -> Result<(), Failure> {
         (true, true) => "Done. Start the member; it takes its data from the leader",
         (true, false) => {
             "Done. Start the chosen member, and the others once it answers: they take its data. Members that run Apache \
-             ZooKeeper or an earlier release need `oxkeeper recover --rejoin` first"
+             ZooKeeper or an earlier release need `oxkeeper recover --rejoin --yes` with their zoo.cfg first"
         }
     };
     Ok(writeln!(out, "{text}")?)

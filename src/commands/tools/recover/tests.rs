@@ -482,3 +482,99 @@ fn a_restore_that_cannot_succeed_replaces_nothing() {
         assert_eq!(contents(member.dir.path()), before);
     }
 }
+
+/// Both `check` and `doctor` must warn with this text, once. Returns that warning and the lines after it.
+#[track_caller]
+fn assert_predicted(file: &str, expected: &str) -> String {
+    let [_, of_doctor] = ["check", "doctor"].map(|tool| {
+        let printed = text(&[tool, file]).1;
+        let lines = Vec::from_iter(printed.lines().filter(|line| line.contains(expected)));
+        assert!(matches!(lines[..], [line] if line.starts_with("warning")), "{tool}: {printed}");
+        assert!(!printed.contains("ZOO_CFG") && !printed.contains("cannot use its data"), "{tool}: {printed}");
+        printed[printed.find(lines[0]).unwrap()..].to_owned()
+    });
+    of_doctor
+}
+
+/// Runs the first command in `advice` that starts with `oxkeeper TOOL`.
+#[track_caller]
+fn follow_advice(advice: &str, tool: &str) {
+    let command = advice.split('`').find(|part| part.starts_with(&format!("oxkeeper {tool} "))).unwrap();
+    let (code, _, error_text) = text(&Vec::from_iter(command.split(' ').skip(1)));
+    assert_eq!(code, 0, "{command}: {error_text}");
+}
+
+/// Keeps `check` away from the default ports.
+const NO_PORTS: &str = "\nclientPort=0\nadmin.enableServer=false";
+
+#[test]
+fn a_pending_choice_is_shown_with_its_time_and_can_be_given_up() {
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    member.storage().save_member_state(&MemberState::chosen(1, 1_000, true)).unwrap();
+    let expected = "at 1970-01-01T00:00:01Z. Starting this member replaces the data of the others";
+    assert!(text(&["doctor", member.name()]).1.contains(expected));
+    follow_advice(&assert_predicted(&member.configure(1, NO_PORTS), expected), "recover");
+    assert_eq!(member.state().phase, Phase::Rejoining);
+}
+
+#[test]
+fn check_and_doctor_predict_the_same_guards() {
+    let earlier = "server.1=127.0.0.1:1:2\nserver.8=127.0.0.1:7:8\nserver.9=127.0.0.1:9:10";
+    for (state, expected) in [
+        (MemberState { acknowledged: 0x1_0000_0009, ..MemberState::new(1) }, "may be incomplete"),
+        (MemberState { server_id: Some(2), ..MemberState::new(1) }, "a copy of that of server.2"),
+        (MemberState { standalone_after: Some(0x1_0000_0002), ..MemberState::new(1) }, "before the others"),
+        (MemberState { server_lists: vec![earlier.into()], ..MemberState::new(1) }, "earlier_voters"),
+    ] {
+        let member = TestMember::new(1).log(1, 1..=3, 0);
+        member.storage().save_member_state(&state).unwrap();
+        follow_advice(&assert_predicted(&member.configure(1, NO_PORTS), expected), "recover");
+        assert_eq!(member.state().phase, Phase::Chosen { rolls_back: false });
+    }
+}
+
+#[test]
+fn a_recorded_dispute_is_not_damage() {
+    let mut member = TestMember::new(1).log(1, 1..=3, 0);
+    // The later digests include a change that the log lacks.
+    let header = TxnHeader { client_id: 1, cxid: 0, zxid: 0x1_0000_0004, time_ms: 0, op: OpCode::SET_DATA.0 };
+    member.tree.apply(&header, &Txn::SetData { path: Some("/".into()), data: Some(b"x"), version: 1 }, None);
+    member.tree.set_zxid(Zxid::new(1, 3));
+    let member = member.log(1, 4..=5, 0);
+    assert!(text(&["doctor", member.name()]).1.contains("cannot use its data"));
+    let state = MemberState { disputed: Some((0x1_0000_0004, 2)), ..MemberState::new(1) };
+    member.storage().save_member_state(&state).unwrap();
+    assert_predicted(&member.configure(1, NO_PORTS), "once a majority has decided");
+}
+
+#[test]
+fn a_member_without_its_logs_is_only_incomplete() {
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    member.snapshot();
+    let member = member.log(1, 4..=5, 0);
+    member.storage().save_member_state(&MemberState::new(1)).unwrap();
+    ["log.100000001", "log.100000004"].iter().for_each(|name| fs::remove_file(member.file(name)).unwrap());
+    let (file, before) = (member.configure(1, NO_PORTS), contents(member.dir.path()));
+    assert_predicted(&file, "may be incomplete");
+    assert_eq!(contents(member.dir.path()), before);
+}
+
+#[test]
+fn a_restore_that_was_interrupted_before_its_journal_is_reported() {
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    disaster_recovery::Journal::stage(&RealDisk, &member.dirs).unwrap();
+    assert_predicted(&member.configure(1, NO_PORTS), "may be the old data");
+}
+
+#[test]
+fn the_advised_restore_finds_the_old_logs_in_a_separate_directory() {
+    let mut member = TestMember::new(1);
+    member.dirs.logs = member.dir.path().join("logs/version-2");
+    fs::create_dir_all(&member.dirs.logs).unwrap();
+    let member = member.log(1, 1..=3, 0);
+    let file = member.configure(1, &format!("{NO_PORTS}\ndataLogDir={}/logs", member.name()));
+    let printed = text(&["restore", &file, &file, "--replace", "--zxid", "0x100000002", "--json"]).1;
+    assert!(printed.contains("logs/version-2/before-recovery-"), "{printed}");
+    follow_advice(&text(&["doctor", &file]).1, "restore");
+    assert_eq!(member.start().0, 0x1_0000_0003);
+}

@@ -6,13 +6,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::{ToolDisk, all_names, names_in};
+use crate::config::Config;
 use crate::disk::markers::{MARKERS, RECOVERY_JOURNAL};
 use crate::disk::{
     Dirs, Disk, LogName, SnapshotName, StoreError, folder_of, read_small, replace_small, restore_placeholder,
 };
 
 /// The subdirectory of each data directory for the new files.
-const STAGING: &str = "unfinished-recovery";
+pub const STAGING: &str = "unfinished-recovery";
 const JOURNAL_BYTES_MAX: usize = 64 << 20;
 
 /// A change that is ready to be carried out.
@@ -126,12 +127,13 @@ pub fn is_interrupted(disk: &impl Disk, dirs: &Dirs) -> bool {
 }
 
 /// Fails if [`is_interrupted`]. The remaining files could pass for a reset or for a shorter history.
-pub fn refuse_interrupted(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
+pub fn refuse_interrupted(disk: &impl Disk, dirs: &Dirs, config: &Config) -> Result<(), StoreError> {
     let Some(journal) = Journal::pending(disk, dirs)? else { return Ok(()) };
     let flags = if journal.chosen.is_some() { "--yes" } else { "--rejoin --yes" };
     let why = format!(
         "`oxkeeper recover` or `oxkeeper restore` was interrupted and has not finished here. To complete it, run \
-         `oxkeeper recover {flags} ZOO_CFG`"
+         `oxkeeper recover {flags} {}`",
+        config.tool_argument()
     );
     Err(StoreError::Folder { path: dirs.snapshots.clone(), why })
 }

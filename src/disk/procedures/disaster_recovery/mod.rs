@@ -11,7 +11,7 @@ use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 pub(crate) use history::History;
-pub(crate) use journal::{Journal, create_dir, is_interrupted, refuse_interrupted};
+pub(crate) use journal::{Journal, STAGING, create_dir, is_interrupted, refuse_interrupted};
 pub(crate) use survivor::{Choice, Source, Survivor};
 
 use crate::consensus::membership::startup::{RESET_FILE, STATE_FILES};

@@ -57,7 +57,8 @@ impl<D: Disk> Storage<D> {
             Some(reason) => {
                 let why = format!(
                     "this member's data was found unusable and has not been replaced yet ({reason}). Start it with its \
-                     ensemble's zoo.cfg and selfHealing.enabled=true, or run `oxkeeper recover`"
+                     ensemble's zoo.cfg and selfHealing.enabled=true, or run `oxkeeper recover --yes {}`, which can lose writes",
+                    self.config.tool_argument()
                 );
                 return Err(StoreError::Folder { path: dirs.snapshots.clone(), why });
             }
@@ -156,18 +157,12 @@ impl<D: Disk> Storage<D> {
         })
     }
 
-    /// Whether the member already differed from its leader when it logged the digest of `zxid`.
-    pub(super) fn is_disputed(&self, zxid: Zxid) -> bool {
-        let disputed = self.markers().state.and_then(|state| state.disputed);
-        self.heals() && disputed.is_some_and(|(at, _)| Zxid(at).epoch() == zxid.epoch())
-    }
-
     /// Brings the record and the epoch files up to date, after a start has loaded usable data.
-    pub(super) fn note_start(&self, tree: &Tree, fresh: Fresh, is_disputed: bool) -> Result<(), StoreError> {
+    pub(super) fn note_start(&self, tree: &Tree, fresh: Fresh, disputed: Option<(i64, i64)>) -> Result<(), StoreError> {
         let (Storage { disk, dirs, config, .. }, last, mut repair) = (self, tree.zxid(), None);
         self.update_record(|record| {
             if let Some(state) = &mut record.markers.state {
-                state.disputed.take_if(|_| !is_disputed);
+                state.disputed = disputed;
                 if disk.is_file(&dirs.snapshots.join(RESET_FILE)) {
                     state.server_lists.clear();
                 }

@@ -55,7 +55,7 @@ impl<D: Disk> Storage<D> {
     /// from memory, and removes unfinished snapshots. Directories that fail the checks stay unchanged.
     pub(crate) fn open<L>(&self, lock: impl Fn(&Dirs) -> Result<L, StoreError>) -> Result<L, StoreError> {
         let Storage { disk, dirs, config, .. } = self;
-        disaster_recovery::refuse_interrupted(disk, dirs)?;
+        disaster_recovery::refuse_interrupted(disk, dirs, config)?;
         disk::restore_placeholder::refuse_unfinished(disk, dirs)?;
         let is_guarded = config.self_healing_enabled();
         // The state from memory replaces the record, and needs no logs.
@@ -95,11 +95,12 @@ impl<D: Disk> Storage<D> {
         let (recovered, is_partial) =
             build(&mut replay, |builder| recover_checked(&self.disk, &self.dirs, &options, builder, check))?;
         report_recovery(&recovered);
-        let is_disputed = !is_partial && replay.diverged_at().is_some_and(|zxid| self.is_disputed(zxid));
+        let mismatch = replay.diverged_at().filter(|_| !is_partial && self.heals());
+        let disputed = mismatch.and_then(|zxid| self.markers().dispute_at(zxid));
         if is_partial {
             // The log ends inside the fuzzy range of the snapshot, where digests cannot agree.
             replay.digest_mismatches = 0;
-        } else if !is_disputed {
+        } else if disputed.is_none() {
             self.check_digests(&replay)?;
         }
         let mut tree = replay.tree;
@@ -117,7 +118,7 @@ impl<D: Disk> Storage<D> {
             digest_mismatches: replay.digest_mismatches as i64,
         };
         if occasion == Occasion::Start {
-            self.note_start(&tree, recovered.fresh, is_disputed)?;
+            self.note_start(&tree, recovered.fresh, disputed)?;
         }
         Ok(Loaded { tree, is_partial, loss: None, recovered, times })
     }

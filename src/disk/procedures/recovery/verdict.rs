@@ -1,6 +1,7 @@
 //! Compares the loaded data with the state record: it is whole, a usable prefix, or damaged. Must not change a file, so
 //! that a verdict ends with its cause. [`super::self_healing`] acts on it, and `oxkeeper doctor` reports it.
 
+use crate::config::shell_word;
 use crate::disk::format::epoch::{EPOCHS, valid_epoch};
 use crate::disk::fs::dirs::length;
 use crate::disk::markers::{MemberState, Phase, Record, STATE_COPY};
@@ -30,8 +31,8 @@ pub(crate) fn misplaced_logs(disk: &impl Disk, dirs: &Dirs) -> Result<Option<Sto
         "there are no transaction logs here, and this server last kept them in {before}; without them, all writes after \
          {} are lost. Correct dataLogDir, or move the logs here. If the logs no longer exist, run `mkdir -p {} && : > {}`",
         newest.name,
-        dirs.logs.display(),
-        watermark.display()
+        shell_word(&dirs.logs),
+        shell_word(&watermark)
     );
     Ok(Some(StoreError::Folder { path: dirs.logs.clone(), why }))
 }
