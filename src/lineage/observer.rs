@@ -12,8 +12,7 @@ pub(super) fn hash(numbers: [i64; 3]) -> Identity {
     NonZeroU32::new((numbers.into_iter().fold(1, mix) >> 32) as u32 | 1)
 }
 
-/// Tracks the lineage and the last client write over the transactions that a tree has applied since its snapshot. It is
-/// unrelated to ZooKeeper's observer role.
+/// Tracks the lineage and the last client write over the transactions that a tree has applied since its snapshot.
 #[derive(Debug, Default)]
 pub struct Observer {
     lineage: Lineage,

@@ -40,6 +40,8 @@ pub(crate) struct DataSummary {
     pub has_open_root: bool,
     /// The guards that the start would meet, or the choice that it would carry out.
     pub predictions: Vec<String>,
+    /// The operator has chosen this data for the ensemble.
+    pub is_chosen: bool,
 }
 
 /// Loads the keys, the stores and the logins, and tries the ports and the audit log. `is_in_use`: a server runs on the
@@ -94,6 +96,8 @@ pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataS
         }
         _ => Vec::new(),
     };
+    let is_chosen =
+        data.loss.is_none() && storage.markers().state.is_some_and(|state| matches!(state.phase, Phase::Chosen { .. }));
     let (tree, mut pending, mut largest_data) = (&data.tree, vec![NodeId::ROOT], 0);
     while let Some(node) = pending.pop().map(|id| tree.node(id)) {
         largest_data = largest_data.max(node.data_len());
@@ -107,6 +111,7 @@ pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataS
         largest_data,
         has_open_root: tree.world_permissions(tree.node(NodeId::ROOT).acl()) & acl::ALL == acl::ALL,
         predictions,
+        is_chosen,
     })
 }
 

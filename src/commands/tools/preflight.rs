@@ -153,8 +153,9 @@ fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option
     let level = |text: &str| if is_unfinished(text) { Level::Fine } else { Level::Warning };
     findings.extend(logged.into_iter().map(|text| Finding::new(level(&text), text)));
     let data = loaded.map_err(|error| findings.push(Finding::new(Level::Risk, error.to_string()))).ok()?;
-    findings
-        .extend(data.predictions.iter().map(|text| Finding::new(Level::Warning, text).category(Category::Prediction)));
+    // Scripts check a member between its recovery and its start, so a choice must not change the exit code.
+    let level = if data.is_chosen { Level::Fine } else { Level::Warning };
+    findings.extend(data.predictions.iter().map(|text| Finding::new(level, text).category(Category::Prediction)));
     findings.extend(data.tree.map(|(zxid, nodes)| match zxid.0 > 0 {
         true => note(format!("the data loads: {nodes} znodes at zxid {zxid}")),
         false => note(format!("there are no transactions in {} yet", config.data_dir.display())),

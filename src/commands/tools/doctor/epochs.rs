@@ -129,7 +129,7 @@ fn check_record(record: Record, last: Zxid, report: &mut Report) {
         Finding::new(if is_note { Level::Fine } else { Level::Warning }, text).category(Category::Prediction)
     };
     if let Some(choice) = describe_choice(&state, &report.config_file) {
-        report.findings.push(predict(*state.accepted.end() == 0, &choice));
+        report.findings.push(predict(true, &choice));
     } else if let Phase::Replacing(why) = &state.phase {
         let text = format!("the member has marked its data as lost (dataLost): {}", why.escape_debug());
         report.findings.push(Finding::new(Level::Risk, text).remedy(if_damaged(report)));

@@ -513,7 +513,11 @@ fn a_pending_choice_is_shown_with_its_time_and_can_be_given_up() {
     member.storage().save_member_state(&MemberState::chosen(1, 1_000, true)).unwrap();
     let expected = "at 1970-01-01T00:00:01Z. Starting this member replaces the data of the others";
     assert!(text(&["doctor", member.name()]).1.contains(expected));
-    follow_advice(&assert_predicted(&member.configure(1, NO_PORTS), expected), "recover");
+    let notes = ["check", "doctor"].map(|tool| {
+        let printed = text(&[tool, &member.configure(1, NO_PORTS)]).1;
+        printed.lines().find(|line| line.contains(expected) && !line.starts_with("warning")).unwrap().to_owned()
+    });
+    follow_advice(&notes[1], "recover");
     assert_eq!(member.state().phase, Phase::Rejoining);
 }
 
