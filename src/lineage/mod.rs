@@ -5,11 +5,11 @@
 //! A lineage may be incomplete, because a snapshot does not show the transactions before it. A comparison reports a
 //! fork only if it has proof. Must depend on nothing but `wire`.
 
-mod observer;
 #[cfg(test)]
 mod tests;
+mod tracker;
 
-pub use observer::Observer;
+pub use tracker::Tracker;
 
 use crate::wire::proto::Zxid;
 use serde::{Deserialize, Serialize};
@@ -185,7 +185,7 @@ impl Lineage {
         let Some(entry) = self.entries.last_mut().filter(|entry| entry.start < after && after < entry.last) else {
             return self;
         };
-        let id = observer::hash([after.0, entry.last.0, digest.cast_signed()]);
+        let id = tracker::hash([after.0, entry.last.0, digest.cast_signed()]);
         let run = Entry { after, start: after, id, ..*entry };
         entry.end_at(after);
         self.push(run);

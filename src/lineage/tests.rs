@@ -15,12 +15,12 @@ fn history(epochs: &[(u32, i64, u32)]) -> Vec<Transaction> {
 
 /// What a server observes whose snapshot holds the first `skipped` transactions.
 fn observed(history: &[Transaction], skipped: usize) -> Lineage {
-    let (mut observer, mut last) = (Observer::default(), history[..skipped].last().map_or(Zxid::ZERO, |it| it.0));
+    let (mut tracker, mut last) = (Tracker::default(), history[..skipped].last().map_or(Zxid::ZERO, |it| it.0));
     for &(zxid, leader) in &history[skipped..] {
         let header = TxnHeader { client_id: leader, cxid: 0, zxid: zxid.0, time_ms: zxid.0, op: OpCode::CREATE.0 };
-        observer.observe(std::mem::replace(&mut last, zxid), &header);
+        tracker.observe(std::mem::replace(&mut last, zxid), &header);
     }
-    observer.lineage(last)
+    tracker.lineage(last)
 }
 
 fn of(epochs: &[(u32, i64, u32)]) -> Lineage {
@@ -98,9 +98,9 @@ fn another_identity_of_an_epoch_is_a_fork_even_if_a_gap_follows_it() {
 #[test]
 fn the_xid_that_an_observer_master_rewrites_keeps_its_identity() {
     let [original, rewritten] = [7, 7 ^ i32::MIN].map(|cxid| {
-        let (mut observer, zxid) = (Observer::default(), Zxid::new(1, 1));
-        observer.observe(Zxid::ZERO, &TxnHeader { client_id: 1, cxid, zxid: zxid.0, time_ms: 1, op: OpCode::ERROR.0 });
-        observer.lineage(zxid)
+        let (mut tracker, zxid) = (Tracker::default(), Zxid::new(1, 1));
+        tracker.observe(Zxid::ZERO, &TxnHeader { client_id: 1, cxid, zxid: zxid.0, time_ms: 1, op: OpCode::ERROR.0 });
+        tracker.lineage(zxid)
     });
     assert_eq!(original.relation_to(&rewritten), Relation::Contains);
 }

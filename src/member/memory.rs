@@ -5,7 +5,7 @@ use super::reconfig::put_configuration;
 use super::role::{Flushing, Next, Role};
 use super::{Job, Output, Process, SharedTree, Step};
 use crate::consensus::zab::History;
-use crate::lineage::Observer;
+use crate::lineage::Tracker;
 use crate::mutant::{self, Mutant};
 use crate::state::tree::{Fingerprint, Tree, Verification};
 use crate::telemetry::metrics::{self, Readings};
@@ -45,7 +45,7 @@ impl MemoryCheck {
 pub(super) struct Rebuild {
     fingerprint: Fingerprint,
     /// The files show the lineage only from their newest snapshot on.
-    observer: Observer,
+    tracker: Tracker,
     not_before_ms: i64,
 }
 
@@ -88,8 +88,8 @@ impl<S: SharedTree> Step<'_, S> {
         self.give_up_hold("this server's data in memory is in doubt");
         let (fingerprint, why) = self.shared.read(|tree| (tree.fingerprint(), tree.fault().map(String::from)));
         tracing::error!(why, "the data in memory is in doubt; rebuilding it from the snapshot and the transaction log");
-        let mut rebuild = Box::new(Rebuild { fingerprint, observer: Observer::default(), not_before_ms });
-        self.shared.write(|tree| tree.swap_observer(&mut rebuild.observer));
+        let mut rebuild = Box::new(Rebuild { fingerprint, tracker: Tracker::default(), not_before_ms });
+        self.shared.write(|tree| tree.swap_tracker(&mut rebuild.tracker));
         let last = history.forget_epoch_start();
         self.member.memory.rebuilds += 1;
         self.member.role = Role::Flushing(Flushing::new(history, Next::Rebuilt(rebuild), self.now));
@@ -101,7 +101,7 @@ impl<S: SharedTree> Step<'_, S> {
             unreachable!("no rebuild is running")
         };
         tracing::info!(nodes = tree.node_count(), zxid = %tree.zxid(), "rebuilt the data in memory");
-        tree.swap_observer(&mut rebuild.observer);
+        tree.swap_tracker(&mut rebuild.tracker);
         if let Some(quorum) = &mut self.member.quorum {
             put_configuration(&quorum.membership, &mut tree, self.now.wall_ms);
             quorum.divergence.rebuilt(tree.fingerprint() != rebuild.fingerprint);

@@ -79,7 +79,7 @@ impl Tree {
         // Advance the zxid only after the whole transaction. Replay from a zxid that was set in the middle of a multi
         // would skip the remaining operations.
         if header.zxid() > self.zxid {
-            self.observer.observe(self.last_transaction(), header);
+            self.tracker.observe(self.last_transaction(), header);
             (self.zxid, self.transaction) = (header.zxid(), header.zxid());
         }
         outcome

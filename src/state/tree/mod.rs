@@ -35,7 +35,7 @@ pub(crate) use verify::Flip;
 pub(crate) use verify::Verification;
 pub use walk::{SnapshotWalk, Walk};
 
-use crate::lineage::Observer;
+use crate::lineage::Tracker;
 use crate::security::auth::IndexedAcl;
 use crate::wire::proto::records::{Stat, StatPersisted};
 use crate::wire::proto::session::SessionId;
@@ -64,7 +64,7 @@ pub struct Tree {
     /// `zxid`, except after [`Tree::set_zxid`].
     transaction: Zxid,
     replaced: Zxid,
-    observer: Observer,
+    tracker: Tracker,
     /// The end of the log, while later transactions are applied.
     logged: Option<Zxid>,
     digest: u64,
@@ -107,7 +107,7 @@ impl Tree {
             zxid: Zxid::ZERO,
             transaction: Zxid::ZERO,
             replaced: Zxid::ZERO,
-            observer: Observer::default(),
+            tracker: Tracker::default(),
             logged: None,
             digest: 0,
             mispredicted: None,
@@ -197,7 +197,7 @@ impl Tree {
     /// Marks this tree as having replaced another tree at `zxid`, as if by one transaction.
     pub fn replace_at(&mut self, zxid: Zxid) {
         (self.zxid, self.transaction, self.replaced) = (zxid, zxid, zxid);
-        self.observer = Observer::default();
+        self.tracker = Tracker::default();
         self.recent = None;
     }
 

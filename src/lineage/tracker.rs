@@ -14,13 +14,13 @@ pub(super) fn hash(numbers: [i64; 3]) -> Identity {
 
 /// Tracks the lineage and the last client write over the transactions that a tree has applied since its snapshot.
 #[derive(Debug, Default)]
-pub struct Observer {
+pub struct Tracker {
     lineage: Lineage,
     /// The zxid and the time of the last transaction that may have changed a znode at a client's request.
     last_write: Option<(Zxid, i64)>,
 }
 
-impl Observer {
+impl Tracker {
     /// A transaction is applied after the one with the zxid `before`.
     pub fn observe(&mut self, before: Zxid, header: &TxnHeader) {
         // An observer master may flip the top bit of the xid in an observer's copy.
