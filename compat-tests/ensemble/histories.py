@@ -218,6 +218,8 @@ def restart_during_a_dispute(servers: Deployment) -> None:
         zxid = int.from_bytes(log[start + 12 : start + 20], "big")
         if id != 3:
             edit_record(servers, id, partial(dict.update, disputed=[zxid, 3]))
+    # Each start counts the planted mismatch. The members' trees are still compared.
+    servers.check_digests = lambda: None
     servers.serve(*THREE)
 
 
