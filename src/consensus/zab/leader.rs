@@ -582,8 +582,8 @@ impl Leader {
         };
         let alone = self.granted_alone();
         let next = self.next.as_ref().is_none_or(|(_, next)| next.voters.decide(alone, is_synced));
-        let quorum = self.active.voters.decide(alone, is_synced) || mutant::is(Mutant::ServesBeforeQuorum);
-        if self.phase != Phase::Synchronization || !quorum || !next || !self.earlier_voters_agree(is_synced) {
+        let quorum = self.active.voters.decide(alone, is_synced) && next && self.earlier_voters_agree(is_synced);
+        if self.phase != Phase::Synchronization || !quorum && !mutant::is(Mutant::ServesBeforeQuorum) {
             return;
         }
         self.phase = Phase::Broadcast;

@@ -91,6 +91,9 @@ impl<D: Disk> Storage<D> {
             let present = self.dirs.list_snapshots(&self.disk)?;
             self.update_record(|record| {
                 record.files.incomplete.retain(|noted| present.iter().any(|it| it.zxid.0 == *noted && it.zxid != zxid));
+                if mutant::is(Mutant::CopyBeforeForgotten) {
+                    record.files.incomplete.clear();
+                }
                 record.files.incomplete.push(zxid.0);
             })?;
         }
