@@ -18,6 +18,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 const RECORD_MS: i64 = 900;
 /// The time in which members that take themselves for a quorum elect a leader and commit.
 const ELECT_MS: i64 = 1_500;
+/// The time in which the learners apply a committed transaction, and record a mismatch.
+const COMPARE_MS: i64 = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Drill {
@@ -41,6 +43,8 @@ pub enum Drill {
     ScaleToOne,
     /// All members are restored from copies of their running directories.
     RestoreAll,
+    /// Learners reconnect at the worst moments: see [`super::races`].
+    Races,
 }
 
 impl Drill {
@@ -78,6 +82,7 @@ impl Run {
             Drill::MajorityWiped => self.wipe_majority(),
             Drill::ScaleToOne => self.scale_to_one()?,
             Drill::RestoreAll => self.restore_all()?,
+            Drill::Races => self.run_races()?,
         }
         start_all(&mut self.world);
         self.recover()
@@ -93,7 +98,7 @@ impl Run {
     }
 
     /// A random quorum from which no voter can be left out.
-    fn draw_quorum(&mut self) -> Vec<usize> {
+    pub(super) fn draw_quorum(&mut self) -> Vec<usize> {
         let voters = Voters::of(self.world.history.configuration());
         let mut ids = Vec::from_iter(voters.ids());
         ids.shuffle(&mut self.world.random);
@@ -217,7 +222,8 @@ impl Run {
         }
     }
 
-    /// Corrupts the tree of a learner, or that of the next leader, and waits until all trees are right again.
+    /// Corrupts the tree of a learner, or that of the next leader, and waits until all trees are right again. All members
+    /// may restart while their logs end with that leader's digests.
     fn cause_divergence(&mut self) -> Result<(), Stuck> {
         let world = &mut self.world;
         let (n, path) = (victim(world), world.plan.unread_node());
@@ -228,6 +234,12 @@ impl Run {
         }
         world.nodes[n].process = Some(p);
         world.run_task(n, Task::MoveLeader(None));
+        let has_spread = |world: &World| world.history.wrong_digests.contains(&world.history.last());
+        if world.corrupts_next_leader && world.chance(0.5) && self.reaches(ELECT_MS, &has_spread) {
+            self.run_for(COMPARE_MS);
+            stop_all(&mut self.world);
+            start_all(&mut self.world);
+        }
         self.run_for(ELECT_MS);
         self.world.corrupts_next_leader = false;
         let is_right = |world: &World, p: &Process| {

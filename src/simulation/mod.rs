@@ -17,6 +17,7 @@ mod journal;
 mod network;
 mod phases;
 mod plan;
+mod races;
 #[cfg(test)]
 mod regressions;
 mod single_faults;

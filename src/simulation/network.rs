@@ -141,6 +141,17 @@ impl World {
         self.enqueue(id, side, 1, Message::Fin);
     }
 
+    /// Breaks all connections of server `n`. What is on its way is lost.
+    pub fn break_wires_of(&mut self, n: usize) {
+        for (id, _) in self.wires_of(n) {
+            self.count(Fault::ConnectionBroken);
+            for side in [LEARNER, MASTER] {
+                self.wires.entry(id).and_modify(|wire| wire.ends[side].incoming.clear());
+                self.reset_wire(id, side);
+            }
+        }
+    }
+
     /// Breaks a connection, of server `of` or of any. A part of what is on its way still arrives.
     pub fn break_a_wire(&mut self, of: Option<usize>) {
         let fits = |wire: &Wire| !wire.is_broken && wire.ends.iter().any(|end| of.is_none_or(|n| end.node == n));

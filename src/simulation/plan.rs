@@ -178,10 +178,11 @@ impl Plan {
             () if grouped => 5,
             () => one_of(random, [3, 3, 3, 5]),
         };
-        let reconfigures = voters > 2 && !grows && random.random_bool(if is_strict { 0.45 } else { 0.1 });
+        let has_races = is_strict && seed % 16 == 2;
+        let reconfigures = voters > 2 && !grows && !has_races && random.random_bool(if is_strict { 0.45 } else { 0.1 });
         let observers = if is_standalone || grows { 0 } else { one_of(random, [0, 0, 0, 0, 1, 1, 2]) };
-        let has_drill = !has_oracle && !reconfigures && random.random_bool(0.4);
-        let drill = has_drill.then(|| Drill::draw(mode, is_standalone, random));
+        let has_drill = has_races || !has_oracle && !reconfigures && random.random_bool(0.4);
+        let drill = has_drill.then(|| if has_races { Drill::Races } else { Drill::draw(mode, is_standalone, random) });
         let has_accidents = voters > 2 && if is_strict { random.random_bool(0.55) } else { !has_drill };
         let mut accidents = if has_accidents { Accident::ALL.to_vec() } else { Vec::new() };
         accidents.shuffle(random);

@@ -4,7 +4,7 @@ use super::Check;
 use super::forks::Transaction;
 use super::history::{dump, read_backup};
 use crate::config::Ensemble;
-use crate::disk::procedures::Loaded;
+use crate::disk::procedures::{Loaded, Storage};
 use crate::disk::{
     self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError,
 };
@@ -17,6 +17,7 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 use bytes::Bytes;
+use std::path::PathBuf;
 
 /// Encoded transactions in their order. A restore is one without a record.
 pub type Transactions = Vec<Transaction>;
@@ -69,8 +70,8 @@ pub struct Files {
     pub(super) is_lost: bool,
     /// Its tree was corrupted since the last SNAP sync.
     pub(super) is_diverged: bool,
-    /// Since then, it has received digests that cannot agree with its tree, through no fault of its own.
-    pub(super) has_wrong_digests: bool,
+    /// It has heard from a corrupted leader, and has not taken a snapshot or served under another one since.
+    pub(super) is_misled: bool,
     /// The last transaction that it must not discard.
     pub(super) kept: Option<Transaction>,
     /// The last write of a standalone server to these files.
@@ -115,7 +116,7 @@ impl Files {
     fn adopt_snapshot(&mut self, zxid: Zxid) {
         if let Some((_, end)) = self.installing.take().filter(|(installed, _)| *installed == zxid) {
             (self.transactions, self.fuzzy_until) = (end.transactions, end.fuzzy_until);
-            (self.is_diverged, self.has_wrong_digests) = (false, false);
+            (self.is_diverged, self.is_misled) = (false, false);
         }
         self.transactions.truncate(self.count_until(zxid));
     }
@@ -159,8 +160,24 @@ impl Check<'_> {
     pub fn snapshot_written(&mut self, n: usize, zxid: Zxid) {
         self.say(n, format_args!("has written snapshot {zxid}"));
         self.report.snapshots += 1;
-        if zxid > self.state.files[n].durable && zxid.counter() > 0 {
-            self.fail_always(n, format_args!("D1: completes snapshot {zxid} ahead of its log"));
+        let Node { disk, storage, .. } = &self.nodes[n];
+        let read = |bytes: Vec<u8>| disk::read_snapshot(&bytes[..], zxid, &mut Replayed::default()).ok()?.last_zxid;
+        let end = snapshot_of(disk, storage.dirs(), zxid).and_then(read).unwrap_or(zxid);
+        if [zxid, end].iter().any(|shown| *shown > self.state.files[n].durable && shown.counter() > 0) {
+            self.fail_always(n, format_args!("D1: completes snapshot {zxid}, which shows {end}, ahead of its log"));
+        }
+    }
+
+    pub fn start_begins(&mut self, n: usize) {
+        if unsynced_name(&self.nodes[n]).is_some() {
+            self.reach(Situation::UnsyncedName);
+        }
+    }
+
+    /// A power cut must not take back what a start has loaded (D9).
+    pub fn names_are_durable(&mut self, n: usize, loaded: &Loaded) {
+        if let Some(path) = unsynced_name(&self.nodes[n]).filter(|_| loaded.loss.is_none() && self.state.checks_rules) {
+            self.fail_always(n, format_args!("D9: starts with {}, whose name is not durable", path.display()));
         }
     }
 
@@ -190,6 +207,38 @@ impl Check<'_> {
         self.keeps(n, &end.transactions, "takes a snapshot");
         if end.is_diverged {
             self.fail(n, "H4: replaces its data with that of a leader that differs from the majority");
+        }
+    }
+
+    /// A snapshot is about to replace that of an interrupted SNAP sync. Wherever a kill ends this on a copy of the disk, a
+    /// start must not take the earlier snapshot for whole (ATOMIC).
+    pub fn interrupt_second_install(&mut self, p: &Process, zxid: Zxid) {
+        let files = &self.state.files[p.n];
+        let (last, is_intact) = (files.last(), !files.has_leftovers && !files.is_damaged && !files.has_old_damage);
+        let applies =
+            is_intact && !self.nodes[p.n].is_misconfigured && !files.is_whole_at(last) && self.history.is_single();
+        let Some(active) = p.active().filter(|_| applies) else { return };
+        self.reach(Situation::SecondSnapSync);
+        let config = self.plan.config(p.id(), active.clone());
+        for calls in (0..).step_by(2) {
+            let disk = self.nodes[p.n].disk.fork();
+            let storage = Storage::new(disk.clone(), &config, || 0);
+            disk.burn_fuse(calls);
+            if storage.install_snapshot(zxid, &*p.tree()).is_ok() || !disk.is_dead() {
+                return;
+            }
+            disk.orphan_files();
+            let Ok(Loaded { recovered, is_partial, .. }) = storage.open(|_| Ok(())).and_then(|()| storage.load())
+            else {
+                return self.fail(p.n, format_args!("D7: would not start after {calls} calls of a SNAP sync"));
+            };
+            if !recovered.snapshot.is_some_and(|(name, summary)| name.zxid != zxid && summary.last_zxid.is_none()) {
+                return;
+            }
+            if !is_partial {
+                return self
+                    .fail(p.n, format_args!("ATOMIC: a kill would make its fuzzy snapshot look whole at {last}"));
+            }
         }
     }
 
@@ -318,8 +367,7 @@ impl Check<'_> {
     /// What a start would find is what is in memory (D8).
     pub fn compare_with_disk(&mut self, p: &Process) {
         let files = &self.state.files[p.n];
-        if files.is_damaged || files.is_diverged || files.has_wrong_digests || p.has_flipped_bit || p.status.is_stopping
-        {
+        if files.is_damaged || files.is_diverged || p.has_flipped_bit || p.status.is_stopping {
             return;
         }
         let (disk, dirs, last) = (&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), p.tree().zxid());
@@ -332,7 +380,9 @@ impl Check<'_> {
         if found.last_zxid != last && last.counter() != 0 {
             return self.fail(p.n, format_args!("D8: is at {last} in memory and at {} on disk", found.last_zxid));
         }
-        if let Some(zxid) = replay.diverged_at().filter(|_| matches!(disk::is_incomplete(disk, dirs), Ok(false))) {
+        // A start refuses even a fuzzy snapshot, unless that is marked.
+        let is_fuzzy = !files.is_whole_at(last) && matches!(disk::is_incomplete(disk, dirs), Ok(true));
+        if let Some(zxid) = replay.diverged_at().filter(|_| !is_fuzzy && !self.ends_with_wrong_digest(p.n)) {
             return self.fail(p.n, format_args!("D11: would refuse its files for a digest mismatch at {zxid}"));
         }
         replay.tree.restore_done();
@@ -411,6 +461,18 @@ fn check_diffs(node: &Node, files: &Files, last: Zxid) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// A snapshot, log or epoch file that a power cut could take back.
+fn unsynced_name(node: &Node) -> Option<PathBuf> {
+    let is_data = |name: &str| match name.split_once('.') {
+        Some((kind, zxid)) => matches!(kind, "snapshot" | "log") && u64::from_str_radix(zxid, 16).is_ok(),
+        None => name.ends_with("Epoch"),
+    };
+    let dirs = node.storage.dirs();
+    node.disk.unsynced_names().into_iter().find(|path| {
+        [&dirs.snapshots, &dirs.logs].into_iter().filter_map(|dir| path.strip_prefix(dir).ok()?.to_str()).any(is_data)
+    })
 }
 
 /// The contents of the snapshot file with this zxid.

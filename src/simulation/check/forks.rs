@@ -93,7 +93,6 @@ impl Check<'_> {
             && !p.member.is_blocked()
             && !self.nodes[p.n].has_disk_faults
             && !files.is_diverged
-            && !files.has_wrong_digests
             && p.tree().is_logged(p.tree().zxid());
         let before = p.role.ripening.take().filter(|before| now - before.seen <= STEP_GAP_MAX_MS);
         let Some(count) = p.role.applied.filter(|_| is_undisturbed) else { return };

@@ -31,7 +31,7 @@ impl Servers {
         self.0 |= 1 << n;
     }
 
-    fn has(self, id: ServerId) -> bool {
+    pub(super) fn has(self, id: ServerId) -> bool {
         self.0 >> (id - 1) & 1 == 1
     }
 }
@@ -105,11 +105,12 @@ impl Check<'_> {
 
     /// A member takes its files for unusable, or sets them aside (H2).
     pub fn data_given_up(&mut self, n: usize, why: &str, has_replacement: bool) {
+        let has_doubts = has_replacement && self.state.files[n].is_misled || self.ends_with_wrong_digest(n);
         let files = &mut self.state.files[n];
         // A Java server leaves no marker of an incomplete SNAP sync, so the digests of its fuzzy range look wrong.
         let looks_damaged = files.has_leftovers
             && !files.is_whole_at(files.transactions.last().map_or(Zxid::ZERO, |it| it.0).min(files.durable));
-        let may_differ = files.is_diverged || files.has_wrong_digests || files.is_harmed && has_replacement;
+        let may_differ = files.is_diverged || has_doubts || files.is_harmed && has_replacement;
         let is_intact = !files.is_damaged && !may_differ && !looks_damaged;
         files.suffer();
         (files.is_lost, files.is_damaged, files.accepted_epoch, files.current_epoch) = (true, true, -1, -1);
@@ -167,7 +168,7 @@ impl Check<'_> {
     }
 
     /// A leader is about to enter `epoch`. Its quorum has no member that evidently lacks what it has acknowledged, unless
-    /// all voters are present (H1).
+    /// all voters are present (H1), and none that may have accepted the epoch from another leader (I1).
     pub(super) fn counted(&mut self, p: &Process, epoch: i64) {
         let Some(voters) = p.active().map(Voters::of) else { return };
         let (mut present, mut countable) = (p.role.present, p.role.countable);
@@ -177,6 +178,8 @@ impl Check<'_> {
         }
         let holds = voters.ids().all(|id| present.has(id)) || voters.is_quorum(|id| countable.has(id));
         if self.plan.oracle.is_none() {
+            let is_first = voters.is_quorum(|id| id == p.id() || p.role.promised.has(id));
+            self.rule(p.n, is_first, format_args!("I1: counts a member that had accepted epoch {epoch} before"));
             self.rule(p.n, holds, format_args!("H1: counts a member that has lost data for epoch {epoch}"));
         }
     }

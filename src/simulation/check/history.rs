@@ -88,8 +88,8 @@ pub struct History {
     pub violation: Option<String>,
     /// The newest epoch of a leader that is a quorum alone. It commits its log before it has written that epoch.
     pub sole_epoch: i64,
-    /// A leader's tree has diverged, and its proposals have the digests of that tree.
-    pub has_wrong_digests: bool,
+    /// The proposals that a leader has made while its tree was corrupted.
+    pub wrong_digests: HashSet<Zxid>,
     /// The injector has stayed within the fault budget, so there must be one history.
     is_single: bool,
 }
@@ -135,7 +135,7 @@ impl History {
             reached: Vec::new(),
             violation: None,
             sole_epoch: 0,
-            has_wrong_digests: false,
+            wrong_digests: HashSet::new(),
             is_single: true,
         };
         // A standalone server deletes it at its start, without a transaction.
@@ -306,7 +306,7 @@ impl History {
         }
         let digest = self.tree.digest();
         let has_wrong_digest = decoded.digest.is_some_and(|logged| logged.tree_digest as u64 != digest);
-        if has_wrong_digest && !self.has_wrong_digests {
+        if has_wrong_digest && !self.wrong_digests.contains(&zxid) {
             self.fail(format!("D11: after {zxid} the digest differs from the leader's"));
         }
         self.committed.push(Committed { zxid, record: record.clone(), digest, reply });

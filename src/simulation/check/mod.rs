@@ -5,8 +5,9 @@
 //! watches what a server sends and applies, `sessions` watches expiry, `files` compares disks, `healing` watches members
 //! that have lost data, `forks` has the checks that hold with several histories, `holding` watches held connections,
 //! `report` asks what admin commands ask, and `model` evaluates a finished trace. What clients check for themselves is in
-//! `clients`. Names such as I1 and D1 are those of `docs/invariants.md`.
+//! `clients`. `digests` follows the digests of a corrupted tree. Names such as I1 and D1 are those of `docs/invariants.md`.
 
+mod digests;
 mod files;
 mod forks;
 mod healing;
@@ -44,6 +45,8 @@ pub struct Checker {
     forks: forks::Forks,
     /// The wires on which a member has sent ACKEPOCH while it must not count.
     uncountable: HashSet<u64>,
+    /// The wires that carry the digests or fingerprints of a corrupted tree.
+    misleading: HashSet<u64>,
     holds: HashMap<u64, holding::Hold>,
     last_role: u64,
     /// A member has applied a transaction wrongly. Its leader cannot know which of them differs.
@@ -59,6 +62,7 @@ impl Checker {
             files: vec![Files::default(); plan.servers()],
             forks: forks::Forks::default(),
             uncountable: HashSet::new(),
+            misleading: HashSet::new(),
             holds: HashMap::new(),
             last_role: 0,
             has_dispute: false,

@@ -2,10 +2,11 @@
 //! each other as Zab says. The driver calls these functions as things happen.
 
 use super::Check;
+use super::Step;
+use super::digests::has_closed_flipped_session;
 use super::forks::Ripening;
 use super::healing::Servers;
 use super::sessions::LastReads;
-use super::{Files, Step};
 use crate::config::Ensemble;
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, Voters, kind};
@@ -16,7 +17,6 @@ use crate::simulation::driver::{Death, Process};
 use crate::simulation::network::LEARNER;
 use crate::state::engine::forwarding_error;
 use crate::wire::jute::Reader;
-use crate::wire::proto::txn::TxnRecord;
 use crate::wire::proto::{JUTE_MAX_BUFFER, OpCode, Zxid};
 use bytes::Bytes;
 
@@ -44,7 +44,13 @@ pub struct RoleView {
     /// The learners that have sent ACKEPOCH, and those of them that may count.
     pub(super) present: Servers,
     pub(super) countable: Servers,
+    /// Those that had not accepted the epoch before.
+    pub(super) promised: Servers,
+    /// The learners that have acknowledged NEWLEADER.
+    synchronized: Servers,
     pub(super) has_seen_mismatch: bool,
+    /// Its previous role ended with a mismatch, and it has not rebuilt its tree since.
+    has_disputed_tree: bool,
     /// The end of the log when it began to serve. After a SNAP sync, digests are compared only from there on.
     pub(super) synced: Zxid,
 }
@@ -84,6 +90,7 @@ impl Check<'_> {
 
     pub fn dials(&mut self, p: &mut Process) {
         p.role.awaits_vote = false;
+        self.rule(p.n, !p.role.has_disputed_tree, format_args!("H4: keeps the tree that differed from its leader's"));
     }
 
     /// A rule about one server and its own disk.
@@ -128,13 +135,10 @@ impl Check<'_> {
         let (n, count) = (p.n, self.state.files[p.n].count_until(p.tree().zxid()));
         let Some(before) = p.role.applied.replace(count).filter(|before| *before < count) else { return };
         self.agrees_with_leader(p, before, count);
+        self.state.has_dispute |= has_closed_flipped_session(p);
         for at in before..count {
             let (zxid, record) = self.state.files[n].transactions[at].clone();
             self.say(n, format_args!("applies {zxid}"));
-            // The close of a session whose timeout has flipped takes that bit into the sum that learners compare.
-            if p.has_flipped_bit && TxnRecord::decode(&record).is_ok_and(|it| it.header.op == OpCode::CLOSE_SESSION.0) {
-                (self.state.files[n].has_wrong_digests, self.state.has_dispute) = (true, true);
-            }
             self.model(|_| Step::Deliver { node: n, zxid });
             self.history.commit(at, zxid, &record, n, Some(p.epoch()));
             let durable = self.state.files[n].durable;
@@ -215,6 +219,7 @@ impl Check<'_> {
         self.keeps(n, &transactions, "serves");
         self.agrees_with_leader(p, 0, count);
         p.role.applied = Some(count);
+        self.state.files[n].is_misled &= p.links.values().any(|link| self.state.misleading.contains(&link.wire));
         p.role.synced = self.state.files[n].transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         self.digest(p, count);
         if self.state.files[n].is_whole_at(zxid) {
@@ -248,6 +253,9 @@ impl Check<'_> {
             return;
         }
         self.note(n, "establishes epoch", epoch, 0);
+        let has_history = |id| id == p.id() || p.role.synchronized.has(id);
+        let holds = self.plan.oracle.is_some() || p.active().is_none_or(|all| Voters::of(all).is_quorum(has_history));
+        self.rule(n, holds, format_args!("I2: establishes epoch {epoch} before a quorum has acknowledged NEWLEADER"));
         self.report.terms += 1;
         p.role.leader = Some(p.role.number);
         let count = self.state.files[n].transactions.len();
@@ -275,6 +283,9 @@ impl Check<'_> {
         if !self.history.proposed(zxid, record, p.role.number) {
             return;
         }
+        if self.has_wrong_tree(p) {
+            self.history.wrong_digests.insert(zxid);
+        }
         let node = p.n;
         self.model(|_| Step::Propose { node, epoch: p.role.epoch.unwrap_or(0), zxid });
         self.expiry(p, zxid, record);
@@ -287,7 +298,7 @@ impl Check<'_> {
         match job {
             Job::FlushLog { .. } => {
                 self.note(p.n, "ends its role", 0, 0);
-                p.role = RoleView { stop: p.role.stop, ..self.new_role() };
+                p.role = RoleView { stop: p.role.stop, has_disputed_tree: p.role.has_seen_mismatch, ..self.new_role() };
             }
             Job::WriteEpoch(EpochFile::Accepted, epoch) if p.is_leader => p.role.epoch = Some(*epoch),
             Job::WriteEpoch(EpochFile::Current, epoch) if p.is_leader => self.counted(p, *epoch),
@@ -360,6 +371,9 @@ impl Check<'_> {
     pub fn vote(&mut self, p: &mut Process, to: ServerId, notification: &Notification) {
         let (state, vote) = (notification.state, notification.vote);
         self.say(p.n, format_args!("votes to {to}: {state:?} {vote:x?}"));
+        let is_candidate = state == PeerState::Looking && vote.leader == p.id() && vote.epoch > 0;
+        let holds = !(is_candidate && p.role.has_disputed_tree);
+        self.rule(p.n, holds, format_args!("H4: is a candidate with the tree that differed from its leader's"));
         let is_first = state == PeerState::Looking && std::mem::take(&mut p.role.awaits_vote);
         if is_first && vote.leader == p.id() && p.active().is_some_and(|all| all.voters().any(|it| it.id == p.id())) {
             let (last, files) = (p.role.last, &self.state.files[p.n]);
@@ -377,9 +391,9 @@ impl Check<'_> {
         self.say(p.n, format_args!("receives on {id:x}: type {} {}", packet.kind, packet.zxid));
         let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p).collect() } else { Vec::new() };
         let Some(link) = p.links.get_mut(&id) else { return };
-        let sender = self.wires[&link.wire].ends[1 - link.side].node;
-        let Files { is_diverged, has_wrong_digests, .. } = self.state.files[sender];
-        self.state.files[p.n].has_wrong_digests |= link.side == LEARNER && (is_diverged || has_wrong_digests);
+        if link.side == LEARNER {
+            self.learner_receives(p.n, link.wire, link.view.epoch, packet);
+        }
         let view = &mut link.view;
         view.has_ignored_snap |= packet.kind == kind::SNAP && p.role.has_stopped;
         match packet.kind {
@@ -392,10 +406,16 @@ impl Check<'_> {
                 // Accepted links have the numbers of their wires.
                 let learner = self.wires[&id].ends[LEARNER].node;
                 p.role.present.insert(learner);
+                if !packet.data.as_deref().unwrap_or_default().starts_with(&(-1i32).to_be_bytes()) {
+                    p.role.promised.insert(learner);
+                } else if p.role.epoch > Some(self.state.files[p.n].current_epoch) {
+                    self.reach(Situation::EpochAcceptedBefore);
+                }
                 if !self.state.uncountable.contains(&id) {
                     p.role.countable.insert(learner);
                 }
             }
+            kind::ACK if packet.zxid.counter() == 0 => p.role.synchronized.insert(self.wires[&id].ends[LEARNER].node),
             kind::LEADERINFO => view.epoch = packet.zxid.epoch().into(),
             kind::NEWLEADER => view.has_new_leader = true,
             kind::COMMIT | kind::INFORM | kind::TRUNC | kind::SNAP if !view.has_new_leader => {
@@ -424,6 +444,9 @@ impl Check<'_> {
     pub fn sent(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
         let (n, zxid, epoch) = (p.n, packet.zxid, i64::from(packet.zxid.epoch()));
         self.say(n, format_args!("sends on {id:x}: type {} {zxid}", packet.kind));
+        if p.links[&id].side != LEARNER {
+            self.master_sends(p, id);
+        }
         let (view, files) = (&p.links[&id].view, &self.state.files[n]);
         let (accepted, current, durable) = (files.accepted_epoch, files.current_epoch, files.durable);
         match packet.kind {

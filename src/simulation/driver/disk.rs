@@ -185,6 +185,7 @@ impl World {
         if !p.disk.is_locked() && p.repair.is_none() {
             p.disk.snapshot = Some(self.nodes[p.n].storage.begin_snapshot(false));
             self.later(p.n, 0, 10, Task::SnapshotStep);
+            self.risk_hung_log(p.n);
         }
     }
 
@@ -239,7 +240,7 @@ impl World {
         let storage = self.nodes[p.n].storage.clone();
         let done = match job {
             Job::WriteEpoch(file, epoch) => {
-                self.risk_power_cut(p.n, 0.01, 6);
+                self.risk_power_cut(p.n, 0.02, 6);
                 self.nodes[p.n].wrote_epoch_at = self.now;
                 storage.write_epoch(file, epoch)?;
                 self.check().epoch_written(p, file, epoch);
@@ -309,6 +310,7 @@ impl World {
         p.disk.is_syncing &=
             !matches!(*done, Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Installed | Done::Rebuilt(_));
         p.has_flipped_bit &= !matches!(*done, Done::Rebuilt(_));
+        p.flipped_session.take_if(|_| matches!(*done, Done::Rebuilt(_) | Done::Reloaded { .. } | Done::Received(_)));
         let is_deferred = p.member.is_blocked();
         self.step(p, Input::JobDone(*done))?;
         if is_flush && !is_deferred && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {
@@ -388,8 +390,9 @@ impl World {
         // without which read-only mode cannot know that the snapshot is fuzzy.
         let may_be_java = !self.is_calm && self.plan.settings.read_only_after_ms.is_none() && self.history.is_single();
         let as_java = may_be_java && self.checker.files(p.n).are_behind(zxid) && self.chance(self.plan.java_syncs);
+        self.check().interrupt_second_install(p, zxid);
         self.check().install_begins(p.n, zxid, end, as_java);
-        self.risk_power_cut(p.n, 0.3, 30);
+        self.risk_power_cut(p.n, 0.3, 40);
         let node = &mut self.nodes[p.n];
         node.wrote_data_at = self.now;
         if as_java {

@@ -5,6 +5,7 @@ use super::Process;
 use crate::disk::fs::sim_disk::Faults as DiskFaults;
 use crate::simulation::check::Harm;
 use crate::simulation::coverage::Fault;
+use crate::simulation::inject::Kind;
 use crate::simulation::world::{Event, World};
 use crate::state::tree::Flip;
 
@@ -12,6 +13,14 @@ impl World {
     pub(super) fn risk_power_cut(&mut self, n: usize, probability: f64, calls: usize) {
         if !self.is_calm && self.chance(probability) {
             self.burn_fuse(n, calls);
+        }
+    }
+
+    /// The log hangs while a snapshot is written, so the tree gets ahead of it.
+    pub(super) fn risk_hung_log(&mut self, n: usize) {
+        if !self.is_calm && self.plan.kinds.contains(&Kind::HungDisk) && self.chance(0.1) {
+            let until = self.now + self.range(200, 600);
+            self.nodes[n].hangs_until = self.nodes[n].hangs_until.max(until);
         }
     }
 
@@ -74,6 +83,8 @@ impl World {
         let Some(p) = self.nodes[n].process.as_mut().filter(|p| p.commits() && !p.has_flipped_bit) else { return };
         if p.shared.tree.borrow_mut().flip(&path, what) {
             p.has_flipped_bit = true;
+            let lowest = p.tree().sessions().keys().min().copied();
+            p.flipped_session = lowest.filter(|_| what == Flip::Session);
             self.count(Fault::MemoryFlip);
             self.note(n, "has a bit flipped in memory", what as i64, 0);
         }
@@ -85,7 +96,6 @@ impl World {
             self.count(if p.is_leader { Fault::LeaderDiverged } else { Fault::LearnerDiverged });
             self.note(p.n, "has its tree corrupted at", p.tree().zxid().0, 0);
             self.check().harmed(p.n, Harm::Memory);
-            self.history.has_wrong_digests |= p.is_leader;
         }
     }
 }

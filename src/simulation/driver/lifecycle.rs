@@ -168,10 +168,12 @@ impl World {
     fn start_process(&mut self, n: usize) -> Result<Box<Process>, Refusal> {
         let (disk, storage, me) = (self.nodes[n].disk.clone(), self.nodes[n].storage.clone(), n as ServerId + 1);
         let config = read_config(&self.plan, &disk, me)?;
+        self.check().start_begins(n);
         storage.open(|_| Ok(()))?;
         let mut loaded = storage.load()?;
         self.finish_restore(n, loaded.recovered.snapshot.as_ref().map(|(name, _)| name.zxid));
         self.check().loaded(n, &loaded);
+        self.check().names_are_durable(n, &loaded);
         let mut membership = None;
         if !self.plan.is_standalone {
             let config_node = loaded.tree.get(CONFIG).and_then(|node| node.data());
@@ -224,6 +226,7 @@ impl World {
             repair: None,
             has_lost_files: false,
             has_flipped_bit: false,
+            flipped_session: None,
             leader_read_ms: 0,
             role: self.check().new_role(),
         });

@@ -51,6 +51,8 @@ pub enum Task {
     /// The election connection to this server has ended, or cannot be made.
     Unreachable(ServerId),
     FalseElection(ServerId),
+    /// A false election that a drill causes, after the random faults have ended.
+    Follow(ServerId),
     MoveLeader(Option<ServerId>),
     /// The attempt with this number succeeds or fails.
     Dial(u64),
@@ -119,6 +121,8 @@ pub struct Process {
     has_lost_files: bool,
     /// A bit has flipped in its memory, and it has not rebuilt its tree since.
     pub has_flipped_bit: bool,
+    /// The session in whose timeout that bit is.
+    pub flipped_session: Option<i64>,
     /// While it served: when it last read from its leader, or last was the leader.
     pub leader_read_ms: i64,
     /// What the checkers remember about the current role.
@@ -227,7 +231,8 @@ impl World {
                 self.step(p, Input::MoveLeader(successor))
             }
             Task::MoveLeader(_) => Ok(()),
-            Task::FalseElection(leader) => self.elect_falsely(p, leader),
+            Task::FalseElection(_) if self.is_calm => Ok(()),
+            Task::FalseElection(leader) | Task::Follow(leader) => self.elect_falsely(p, leader),
             Task::Dial(number) => self.finish_dial(p, number),
             Task::Read { wire, side } => self.read_wire(p, wire, side),
             Task::Transfer(wire) => self.continue_transfer(p, wire),

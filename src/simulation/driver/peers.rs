@@ -77,7 +77,7 @@ impl World {
     }
 
     pub(super) fn elect_falsely(&mut self, p: &mut Process, leader: ServerId) -> Result<(), Death> {
-        if self.is_calm || !matches!(p.status.mode, Mode::Looking | Mode::ReadOnly) || p.member.elected().is_some() {
+        if !matches!(p.status.mode, Mode::Looking | Mode::ReadOnly) || p.member.elected().is_some() {
             return Ok(());
         }
         self.count(Fault::FalseElection);

@@ -17,6 +17,14 @@ impl SimDisk {
         self.lock().names.files().filter(|(path, _)| path.starts_with(dir)).map(|(path, _)| path.into()).collect()
     }
 
+    /// The files that a power cut could remove, or replace with earlier files of the same names.
+    pub(crate) fn unsynced_names(&self) -> Vec<PathBuf> {
+        let state = self.lock();
+        let changed = state.name_changes.iter().flat_map(|change| &change.after);
+        let current = changed.filter(|(path, entry)| entry.is_some() && state.names.get(path) == entry.as_ref());
+        current.map(|(path, _)| path.clone()).collect()
+    }
+
     /// Removes a file, or a directory with all that it holds.
     pub(crate) fn erase(&self, path: &Path) {
         self.write_back();

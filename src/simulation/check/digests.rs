@@ -1,0 +1,47 @@
+//! Follows the wrong digests and fingerprints of a corrupted server to its learners (H2, H4). A learner sees only that the
+//! two differ, so it may doubt its own data until it serves again.
+
+use super::Check;
+use crate::consensus::zab::{Packet, kind};
+use crate::simulation::driver::Process;
+use crate::wire::proto::Zxid;
+use crate::wire::proto::txn::TxnRecord;
+
+/// The close of a session whose timeout has flipped takes that bit into the sum that members compare.
+pub(super) fn has_closed_flipped_session(p: &Process) -> bool {
+    p.flipped_session.is_some_and(|session| !p.tree().sessions().contains_key(&session))
+}
+
+impl Check<'_> {
+    /// Whether the injector has corrupted this tree, and nothing has repaired or overwritten that.
+    pub(super) fn has_wrong_tree(&self, p: &Process) -> bool {
+        self.state.files[p.n].is_diverged
+            && self.history.digest_at(p.tree().last_transaction()) != Some(p.tree().digest())
+    }
+
+    /// A leader or an observer master sends a packet.
+    pub(super) fn master_sends(&mut self, p: &Process, wire: u64) {
+        if self.has_wrong_tree(p) || has_closed_flipped_session(p) {
+            self.state.misleading.insert(wire);
+            self.state.has_dispute = true;
+        }
+    }
+
+    /// Learner `n` receives a packet from a leader of `epoch`.
+    pub(super) fn learner_receives(&mut self, n: usize, wire: u64, epoch: i64, packet: &Packet) {
+        let is_compared =
+            matches!(packet.kind, kind::PROPOSAL | kind::INFORM) && i64::from(packet.zxid.epoch()) == epoch;
+        if is_compared && self.history.wrong_digests.contains(&packet.zxid) {
+            self.state.misleading.insert(wire);
+        }
+        self.state.files[n].is_misled |= self.state.misleading.contains(&wire);
+    }
+
+    /// Whether the last digest in the log of server `n` is that of a leader's corrupted tree.
+    pub(super) fn ends_with_wrong_digest(&self, n: usize) -> bool {
+        let files = &self.state.files[n];
+        let has_digest = |record: &[u8]| TxnRecord::decode(record).is_ok_and(|it| it.digest.is_some());
+        let last = files.transactions.iter().rfind(|(zxid, record)| *zxid <= files.durable && has_digest(record));
+        self.history.wrong_digests.contains(&last.map_or(Zxid::ZERO, |(zxid, _)| *zxid))
+    }
+}
