@@ -35,6 +35,7 @@ impl<D: Disk> Storage<D> {
         }
         self.keep_if_replacement_was_cut_short()?;
         self.give_up_damaged_membership()?;
+        self.repair_observers_epoch()?;
         let loaded = self.load_or_report(Occasion::Start)?;
         // Zab does not write the file again if the leader has the epoch that the record names.
         let accepted = loaded.loss.as_ref().map(|_| self.epochs_without_data().accepted);
@@ -89,6 +90,22 @@ impl<D: Disk> Storage<D> {
             state.acknowledged = state.acknowledged.max(durable.0).max(committed);
         })?;
         disk::lower_watermark(disk, dirs, last).map(drop)
+    }
+
+    /// An `acceptedEpoch` above the record is damage, or the promise of a Java server. A voter keeps it, and makes the
+    /// leader begin a later epoch. No leader does that for an observer, and no quorum counts on an observer's promise.
+    fn repair_observers_epoch(&self) -> Result<(), StoreError> {
+        let votes = self.config.more.my_id.is_none_or(|me| self.config.more.ensemble.voters().any(|it| it.id == me));
+        if votes || !self.heals() {
+            return Ok(());
+        }
+        let (found, recorded) =
+            (self.valid_epoch(EpochFile::Accepted), self.markers().state.map(|it| *it.accepted.end()));
+        let Some(recorded) = recorded.filter(|epoch| EPOCHS.contains(epoch) && found > Some(*epoch)) else {
+            return Ok(());
+        };
+        tracing::warn!(found, recorded, "acceptedEpoch is too high; writing it again from the state record");
+        self.write_epoch(EpochFile::Accepted, recorded)
     }
 
     /// Only a sync with the leader can replace a damaged `membership`, and no server starts beside one.

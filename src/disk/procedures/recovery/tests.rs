@@ -141,6 +141,19 @@ fn edit(server: &Server, part: &str, change: impl Fn(&mut Vec<u8>)) {
     put(server, &found);
 }
 
+#[test]
+fn only_a_voter_keeps_an_accepted_epoch_above_its_record() {
+    for (my_id, accepted) in [(1, 9), (3, 4)] {
+        let old = stopped(1, true);
+        old.write_epoch(EpochFile::Accepted, 9).unwrap();
+        let mut config = Config::clone(&old.config);
+        config.more.my_id = Some(my_id);
+        let server = Storage::new(old.disk.clone(), &config, || 0);
+        assert_starts(&server, &Start::Whole(3));
+        assert_eq!(epochs(&server), [Some(accepted), Some(3)]);
+    }
+}
+
 fn on_new_host(server: &Server, parts: &[&str]) -> Server {
     let copy = Storage::new(SimDisk::new(777), &server.config, || 0);
     put(&copy, &files(server, parts));
