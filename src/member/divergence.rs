@@ -143,6 +143,10 @@ impl Divergence {
             _ if voters.ids().all(is_unsettled) => Verdict::Tied,
             _ => Verdict::Outvoted,
         };
+        if dispute.verdict == Verdict::Confirmed {
+            // These voters reach the same verdict, whatever they have voted for before it.
+            dispute.supporters.retain(|id, _| !peer(*id).is_some_and(|it| it.has_dispute && it.fingerprint == own));
+        }
         let has_waited = now_ms - *dispute.looking_since_ms.get_or_insert(now_ms) >= sync_ms;
         let stance = Stance {
             is_candidate: matches!(dispute.verdict, Verdict::Confirmed | Verdict::Tied)
@@ -231,11 +235,23 @@ impl<S: SharedTree> Step<'_, S> {
         }
         (quorum.successor, member.ending, member.digests.is_leaving) = (None, None, true);
         self.set_guard(Guard::Diverged(mismatch.zxid, leader));
-        if !mismatch.may_be_foreign && mismatch.zxid.counter() > 0 {
+        if !mismatch.may_be_foreign {
             self.record_dispute(mismatch.zxid, leader);
         }
         self.disconnect_all_clients();
         self.end_role_and_pause("this server's data differs from the leader's", times.tick_ms);
+        true
+    }
+
+    /// A leader without a quorum begins a SNAP sync, which would make this member agree without a comparison. Leaves if a
+    /// quorum has found that leader wrong.
+    pub(super) fn refuse_outvoted_snapshot(&mut self) -> bool {
+        let (leader, times, now_ms) =
+            (self.member.role.as_learner().dial.leader, self.member.settings.times, self.now.ms());
+        let applies = |it: &&mut Dispute| it.verdict == Verdict::Confirmed && it.leader == leader && !it.has_yielded;
+        let Some(dispute) = self.member.quorum().divergence.dispute.as_mut().filter(applies) else { return false };
+        dispute.shuns_until_ms = dispute.shuns_until_ms.max(now_ms + 2 * times.sync_ms);
+        self.end_role_and_pause("it sends a snapshot, but a quorum has other data", times.tick_ms);
         true
     }
 

@@ -122,7 +122,7 @@ impl Markers {
         let state = self.state.as_ref()?;
         let is_uncompared =
             *state.accepted.end() == i64::from(zxid.epoch()) && (1..zxid.0).contains(&self.committed.zxid);
-        state.disputed.filter(|(at, _)| Zxid(*at).epoch() == zxid.epoch()).or(is_uncompared.then_some((zxid.0, -1)))
+        state.disputed.filter(|(at, _)| Zxid(*at).epoch() >= zxid.epoch()).or(is_uncompared.then_some((zxid.0, -1)))
     }
 }
 
@@ -138,6 +138,7 @@ mod tests {
             (3, z(5), Some((z(5), 1)), Some((z(5), 1))),
             (2, z(5), None, None),
             (2, 0, None, None),
+            (3, z(4), Some((3 << 32, 1)), Some((3 << 32, 1))),
             (3, z(4), Some((Zxid::new(1, 5).0, 1)), None),
         ] {
             let state = Some(MemberState { disputed, ..MemberState::new(accepted) });

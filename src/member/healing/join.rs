@@ -30,12 +30,20 @@ pub(super) struct Offer {
     pub leaders_list: Option<Ensemble>,
 }
 
+impl Offer {
+    /// Whether the leader itself has said that no quorum follows it yet.
+    fn lacks_quorum(&self) -> bool {
+        self.lineage.is_some() && !self.is_established
+    }
+}
+
 impl<S: SharedTree> Step<'_, S> {
     /// Looks at a packet of the leader before Zab does. Ends the role if the leader is refused.
     pub(in crate::member) fn examine_leader(&mut self, packet: &Packet) {
         match packet.kind {
             _ if !self.member.settings.self_healing || self.member.is_in_epoch() => {}
             kind::LEADERINFO => self.consider_offer(packet),
+            kind::SNAP if self.healing().offer.lacks_quorum() && self.refuse_outvoted_snapshot() => {}
             kind::DIFF | kind::TRUNC | kind::SNAP => {
                 // Not at LEADERINFO, because that epoch may fail to get a quorum.
                 let (lineage, healing) = (self.own_lineage(), self.healing());
@@ -145,8 +153,8 @@ impl<S: SharedTree> Step<'_, S> {
         let observes = self.member.role.as_learner().learner.observes();
         let (last, quorum) = (self.member.role.history().last(), self.member.quorum());
         let (healing, vote) = (&quorum.healing, quorum.election.vote());
-        let lacks_quorum = healing.offer.lineage.is_some() && !healing.offer.is_established;
-        let is_diverged = quorum.divergence.wants_snapshot(lacks_quorum);
+
+        let is_diverged = quorum.divergence.wants_snapshot(healing.offer.lacks_quorum());
         let (standing, epoch) = (healing.standing(), healing.yields_to_ms.map_or(healing.claimable_epoch(last), |_| 0));
         let may_count = standing == Standing::Intact
             || standing == Standing::New && vote.epoch <= 0

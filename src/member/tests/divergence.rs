@@ -129,6 +129,29 @@ fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
 }
 
 #[test]
+fn a_confirmed_member_forgets_the_earlier_votes_of_its_peer() {
+    let mut world = disputing(World::extended_follower());
+    for (leader, expected) in [(2, 1), (3, 3)] {
+        vote(&mut world, 3, (leader, z(1), 1), vec![Field::Dispute(2), fingerprint(z(1), &tree_with("/a"))]);
+        assert_eq!(world.member.quorum().election.vote().leader, expected);
+    }
+}
+
+#[test]
+fn a_confirmed_member_takes_the_snapshot_of_that_leader_only_if_it_has_a_quorum() {
+    for serves in [false, true] {
+        let mut world = disputing(World::extended_follower());
+        disputes_too(&mut world, 3, "/a");
+        world.elect(2);
+        let summary = Summary { serves, lineage: tree_with("/b").lineage(), ..Summary::default() };
+        let info = Packet::bare(kind::LEADERINFO, Zxid::new(2, 0)).encode();
+        asks_for_snapshot(&mut world, extension::attach(info, &Extension(vec![Field::Summary(summary.into())])));
+        world.leader_sends(kind::SNAP, z(1), &[]);
+        assert_eq!(world.member.role.learning().is_some(), serves);
+    }
+}
+
+#[test]
 fn a_dispute_survives_a_restart() {
     let (epochs, markers) = disputing(World::extended_follower()).member.persistent_state().unwrap();
     let setup = Setup::ensemble(&[1, 2, 3], &[]);
