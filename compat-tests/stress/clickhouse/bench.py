@@ -22,7 +22,8 @@ import subprocess
 import tempfile
 import time
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -111,15 +112,15 @@ def cpu_seconds(members: list[Any]) -> float:
     return sum(int(of[11]) + int(of[12]) for of in fields) / os.sysconf("SC_CLK_TCK")
 
 
-def insert_cost(members: list[Any], options: argparse.Namespace) -> float:
-    """The median of the last three rounds, in microseconds. The earlier rounds warm up the JVM."""
-    costs, kind, tables = [], members[0].kind, (f"/clickhouse-tables-{n:036}" for n in itertools.count())
+def insert_costs(members: list[Any], options: argparse.Namespace) -> Iterator[float]:
+    """Yields the cost of each round, in microseconds."""
+    kind, tables = members[0].kind, (f"/clickhouse-tables-{n:036}" for n in itertools.count())
     for _ in range(options.warmup + 3):
         numbers, cpu, start = iter(range(options.inserts)), cpu_seconds(members), time.monotonic()
         run([(member, [inserts(next(tables), numbers, kind == "oxkeeper") for _ in range(options.depth)]) for member in members])
-        costs.append((cpu_seconds(members) - cpu) / options.inserts * 1e6)
-        BENCH["note"](f"{kind}: {costs[-1]:.0f} us of CPU for each insert, {options.inserts / (time.monotonic() - start):.0f} inserts/s")
-    return statistics.median(costs[-3:])
+        cost = (cpu_seconds(members) - cpu) / options.inserts * 1e6
+        BENCH["note"](f"{kind}: {cost:.0f} us of CPU for each insert, {options.inserts / (time.monotonic() - start):.0f} inserts/s")
+        yield cost
 
 
 def fill(top: str, count: int, path_bytes: int) -> Task:
@@ -147,7 +148,7 @@ def longest_wait_ms(members: list[Any], at: Any, request: Request) -> float:
     return max(waits) * 1000
 
 
-def recursive_delays(members: list[Any], _: argparse.Namespace) -> None:
+def recursive_delays(members: list[Any]) -> None:
     # With these path lengths, the limits on znodes and on bytes are both reached.
     run([(members[0], [fill("/list", 50_000, 79)])])
     rows = {"exists, for comparison": (EXISTS, text("/") + b"\0"), "listRecursive, 50,000 znodes": (LIST_RECURSIVE, text("/list") + ANY),
@@ -161,14 +162,15 @@ def recursive_delays(members: list[Any], _: argparse.Namespace) -> None:
         print(f"{name}: longest wait of another client {statistics.median(waits):.1f} ms (median of {len(waits)}), {max(waits):.1f} ms at most")
 
 
-def on_ensemble(kind: str, options: argparse.Namespace, measure: Callable[[list[Any], argparse.Namespace], Any]) -> Any:
+@contextmanager
+def three_members(kind: str, options: argparse.Namespace) -> Iterator[list[Any]]:
     with tempfile.TemporaryDirectory(prefix="clickhouse-", dir=options.dir) as base:
         command = BENCH["java_command"](base) if kind == "java" else shlex.split(options.oxkeeper)
         environment = {"SERVER_JVMFLAGS": "-Dzookeeper.keeperExtensions.enabled=true", "OXKEEPER_LOG": "warn"}
         ensemble = BENCH["Ensemble"]([BENCH["Server"](kind, command, base, environment) for _ in range(3)])
         try:
             ensemble.start()
-            return measure(ensemble.members, options)
+            yield ensemble.members
         finally:
             ensemble.remove()
 
@@ -187,10 +189,14 @@ def main() -> None:
     options.oxkeeper = options.oxkeeper or shlex.join([subprocess.check_output([ROOT / "scripts/compile"], text=True).strip(), "server"])
     os.makedirs(options.dir, exist_ok=True)
     if "insert" in options.parts:
-        oxkeeper, java = (on_ensemble(kind, options, insert_cost) for kind in ("oxkeeper", "java"))
+        with three_members("oxkeeper", options) as ours, three_members("java", options) as theirs:
+            # The two take turns. The first rounds warm up the JVM.
+            rounds = list(zip(insert_costs(ours, options), insert_costs(theirs, options)))[options.warmup:]
+        oxkeeper, java = (statistics.median(costs) for costs in zip(*rounds))
         print(f"model of a replicated insert, CPU of three members: Java {java:.0f} us, Oxkeeper {oxkeeper:.0f} us ({oxkeeper / java:.0%})")
     if "recursive" in options.parts:
-        on_ensemble("oxkeeper", options, recursive_delays)
+        with three_members("oxkeeper", options) as ours:
+            recursive_delays(ours)
 
 
 if __name__ == "__main__":
