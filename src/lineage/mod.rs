@@ -234,6 +234,13 @@ impl Lineage {
         Some(Lineage::new(merged.entries)?.chosen_at(merged.chosen_ms))
     }
 
+    /// A transaction of this history that `loaded` leaves out, although it has the epoch that follows.
+    pub fn gap_in(&self, loaded: &Lineage) -> Option<Zxid> {
+        let is_own =
+            |it: &&Entry| self.entries.iter().any(|mine| mine.start == it.start && same(mine.id, it.id) == Some(true));
+        loaded.entries.iter().filter(is_own).find_map(|it| Some(self.entries.iter().rfind(|mine| it.skips(mine))?.last))
+    }
+
     /// Whether this differs from `earlier` only by further transactions in the last entry.
     pub fn only_extends(&self, earlier: &Lineage) -> bool {
         let head = |entry: &Entry| (entry.after, entry.start, entry.id);

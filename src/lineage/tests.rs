@@ -28,6 +28,21 @@ fn of(epochs: &[(u32, i64, u32)]) -> Lineage {
 }
 
 #[test]
+fn a_gap_needs_the_same_later_epoch() {
+    let whole = history(&[(1, 1, 5), (3, 1, 2)]);
+    let recorded = observed(&whole, 0);
+    for (loaded, has_gap) in [
+        (of(&[(3, 1, 1)]), true),
+        (of(&[(1, 1, 4), (3, 1, 2)]), true),
+        (of(&[(1, 1, 4), (3, 2, 2)]), false),
+        (of(&[(1, 1, 4)]), false),
+    ] {
+        assert_eq!(recorded.gap_in(&loaded), has_gap.then_some(Zxid::new(1, 5)));
+    }
+    assert!((0..=whole.len()).all(|skipped| recorded.gap_in(&observed(&whole, skipped)).is_none()));
+}
+
+#[test]
 fn the_relation_names_the_fork() {
     let mine = of(&[(1, 1, 5), (2, 1, 9)]);
     for (theirs, expected) in [

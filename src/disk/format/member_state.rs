@@ -116,6 +116,12 @@ pub struct Markers {
 }
 
 impl Markers {
+    /// The recorded lineage, up to the last committed transaction.
+    pub(crate) fn lineage(&self) -> Lineage {
+        let saved = self.state.as_ref().map(|state| state.lineage.clone()).unwrap_or_default();
+        Lineage::new(Vec::from_iter(self.committed.entry)).and_then(|last| saved.merged(&last)).unwrap_or(saved)
+    }
+
     /// The value for [`MemberState::disputed`], if a leader's wrong digest may explain a mismatch in the log at `zxid`.
     /// That is also so if the member stopped before it had compared that transaction of its last leader.
     pub(crate) fn dispute_at(&self, zxid: Zxid) -> Option<(i64, i64)> {

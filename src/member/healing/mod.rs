@@ -79,7 +79,7 @@ pub(super) struct Healing {
 impl Healing {
     /// `loss` says why the tree is empty.
     pub fn new(markers: Markers, loss: Option<String>, tree: &Tree, membership: &Membership<()>) -> Healing {
-        let (last, Markers { state: saved, committed }) = (tree.zxid(), markers);
+        let (last, recorded, Markers { state: saved, committed }) = (tree.zxid(), markers.lineage(), markers);
         let mut state = saved.clone().unwrap_or_else(|| MemberState::new(0));
         let is_chosen = matches!(state.phase, Phase::Chosen { .. });
         state.standalone_after.take_if(|after| last.0 <= *after && loss.is_none());
@@ -89,8 +89,6 @@ impl Healing {
         let newcomers = server_lists::newcomers(&state, membership.active());
         state.never_seen = Vec::from_iter(newcomers.iter().copied());
         let standalone = state.standalone_writes_after(last).filter(|_| !mutant::is(Mutant::StandaloneRunIgnored));
-        let recorded = Lineage::new(Vec::from_iter(committed.entry)).and_then(|it| state.lineage.merged(&it));
-        let recorded = recorded.unwrap_or_else(|| state.lineage.clone());
         let described = recorded.up_to(standalone.unwrap_or(Zxid(i64::MAX))).merged(&tree.lineage());
         let finding = match loss {
             Some(why) => Some(Finding::Damaged(why)),

@@ -174,6 +174,15 @@ impl<D: Disk> Storage<D> {
         })
     }
 
+    /// The first transaction of an epoch may follow any zxid, so without a later digest only the record shows that a
+    /// snapshot or a log before it is missing.
+    pub(super) fn check_lineage(&self, tree: &Tree) -> Result<(), StoreError> {
+        let applies = self.heals() && !self.config.accept_damage;
+        let Some(missing) = self.markers().lineage().gap_in(&tree.lineage()).filter(|_| applies) else { return Ok(()) };
+        let what = format!("a snapshot or a log is missing: the data lacks transaction {missing}, but has later ones");
+        Err(StoreError::Damaged { path: self.dirs.logs.clone(), offset: 0, what, remedy: String::new() })
+    }
+
     /// Brings the record and the epoch files up to date, after a start has loaded usable data.
     pub(super) fn note_start(&self, tree: &Tree, fresh: Fresh, disputed: Option<(i64, i64)>) -> Result<(), StoreError> {
         let (Storage { disk, dirs, config, .. }, last, mut repair) = (self, tree.zxid(), None);

@@ -103,6 +103,7 @@ impl<D: Disk> Storage<D> {
         } else if disputed.is_none() {
             self.check_digests(&replay)?;
         }
+        self.check_lineage(&replay.tree)?;
         let mut tree = replay.tree;
         finish_tree(&mut tree);
         // Zxid -1 is below every client's last zxid, so an uninitialized server refuses all connections.
