@@ -6,7 +6,7 @@
 use super::Storage;
 use crate::disk::format::watermark;
 use crate::disk::fs::set_aside::{SUPERSEDED, set_aside};
-use crate::disk::markers::{self, DATA_LOST};
+use crate::disk::markers::{self, Phase};
 use crate::disk::{Dirs, Disk, StoreError, replace_small};
 
 /// The file in a `kept-N` directory that says why the data was replaced. It is written last.
@@ -37,6 +37,7 @@ impl<D: Disk> Storage<D> {
     pub(crate) fn set_data_aside(&self, reason: &str, is_only_copy: bool) -> Result<(), StoreError> {
         let Storage { disk, dirs, .. } = self;
         let kept = if is_only_copy { Some(self.begin_keeping()?) } else { self.unfinished_kept() };
+        self.update_record(|record| self.member_state(record).phase = Phase::Replacing(reason.into()))?;
         markers::mark_data_lost(disk, dirs, reason)?;
         kept.as_ref().unwrap_or(dirs).open(disk, true)?;
         self.update_record(|record| record.files.log_dir = markers::separate_log_dir(dirs))?;
@@ -68,17 +69,6 @@ impl<D: Disk> Storage<D> {
         );
         let path = kept.snapshots.join(KEPT_REASON);
         replace_small(disk, &path, format!("{reason}\n").as_bytes()).map_err(StoreError::io(&path, "write the file"))
-    }
-
-    /// At a start: if the member stopped just before [`Storage::set_data_aside`], nothing shows whether its data is the
-    /// only copy. It is then kept.
-    pub(super) fn keep_if_replacement_was_cut_short(&self) -> Result<(), StoreError> {
-        let Storage { disk, dirs, .. } = self;
-        let has_begun = disk.is_file(&dirs.snapshots.join(DATA_LOST));
-        if self.heals() && !has_begun && markers::data_loss(disk, dirs).is_some() {
-            self.begin_keeping()?;
-        }
-        Ok(())
     }
 
     fn unfinished_kept(&self) -> Option<Dirs> {

@@ -228,10 +228,14 @@ impl<S: SharedTree> Step<'_, S> {
         };
         (healing.finding, healing.guard, healing.state.disputed) = (None, None, None);
         (healing.state.phase, healing.state.lineage) = (Phase::Replacing(reason.clone()), Lineage::default());
-        healing.commitment.forget();
+        // A repair that is interrupted must not leave this member open to a foreign leader.
+        if !healing.offer.is_verified || healing.yields_to_ms.is_some() {
+            healing.commitment.forget();
+        }
         healing.repairs += 1;
-        self.save_member_state();
+        // This job records the phase too, before it moves a file.
         self.emit(Output::Job(Job::SetDataAside { reason, is_only_copy }));
+        self.save_member_state();
         self.lower_committed_if_due();
     }
 }

@@ -133,6 +133,14 @@ fn a_peer_of_the_same_history_reveals_a_rollback() {
     }
 }
 
+#[test]
+fn a_repair_within_the_same_history_keeps_the_committed_zxid() {
+    let mut world = after_standalone_run();
+    offers(&mut world, peer(OURS, &[3, 1]));
+    assert!(keeps_only_copy(&mut world, written(OURS, &[3, 1])));
+    assert_eq!(world.member.persistent_state().unwrap().1.committed.zxid, z(3).0);
+}
+
 fn after_standalone_run() -> World {
     member(|state| state.standalone_after = Some(z(3).0)).start()
 }

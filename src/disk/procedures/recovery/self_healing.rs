@@ -33,7 +33,6 @@ impl<D: Disk> Storage<D> {
         for Damage { path, what } in Record::read(&self.disk, &self.dirs).damage {
             tracing::warn!(path = %path.display(), what, "a file of the state record is damaged or missing");
         }
-        self.keep_if_replacement_was_cut_short()?;
         self.give_up_damaged_membership()?;
         self.repair_observers_epoch()?;
         let loaded = self.load_or_report(Occasion::Start)?;
@@ -241,7 +240,7 @@ impl<D: Disk> Storage<D> {
         valid_epoch(&self.disk, &self.dirs, which)
     }
 
-    fn member_state<'a>(&self, record: &'a mut Record) -> &'a mut MemberState {
+    pub(in crate::disk::procedures) fn member_state<'a>(&self, record: &'a mut Record) -> &'a mut MemberState {
         let initial = || MemberState::new(self.valid_epoch(EpochFile::Accepted).unwrap_or(0));
         record.markers.state.get_or_insert_with(initial)
     }

@@ -407,11 +407,13 @@ fn the_only_copy_survives_a_power_cut_at_any_point_and_a_full_disk() {
     for calls in 0.. {
         let server = stopped(calls, true);
         let Storage { disk, dirs, .. } = &server;
-        server.save_member_state(&MemberState { phase: Phase::Replacing("a fork".into()), ..settled() }).unwrap();
         disk.burn_fuse(calls);
         let is_done = replace(&server, true).is_ok();
         disk.power_cut();
-        if start(&server) == Start::Damaged {
+        let started = start(&server);
+        if started == Start::Whole(3) {
+            replace(&server, true).unwrap();
+        } else if started == Start::Damaged {
             // A Java server starts, and has its old epoch only with all of its old data.
             assert!(epochs(&server)[1].is_none_or(|epoch| (epoch, files(&server, DATA).len()) == (3, 2)), "{calls}");
             replace(&server, false).unwrap();
