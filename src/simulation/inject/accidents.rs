@@ -12,6 +12,7 @@ use crate::simulation::driver::Death;
 use crate::simulation::ensemble::{Part, members, read_config};
 use crate::simulation::plan::{CONFIG_FILE, GROWN_VOTERS};
 use crate::simulation::world::{Event, World};
+use crate::wire::proto::Zxid;
 use std::path::Path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -156,7 +157,13 @@ impl Injector {
             }
             _ => {
                 stop(world, n);
-                let promised = world.checker.files(n).promised();
+                // A standalone server also loads the unsynced end of the log, so only a later write competes with its own.
+                let loaded = if matches!(accident, Accident::StandaloneRun) {
+                    world.checker.files(n).last()
+                } else {
+                    Zxid::ZERO
+                };
+                let promised = world.checker.files(n).promised().max(loaded);
                 let is_evident = self.change_files(world, n, accident) && is_known;
                 if is_evident || world.plan.mode == FaultMode::Disaster {
                     world.switch_on(n);
