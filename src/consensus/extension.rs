@@ -9,7 +9,7 @@
 //! field     = tag:i32 length:i32 byte*      the fields of version 1 are lists of i64
 //! ```
 //!
-//! A later version may add tags, and numbers at the end of a field that has no list. Readers skip both.
+//! A later version may add tags, and may append numbers to a field whose length is fixed. Readers skip both.
 
 use crate::consensus::election::Notification;
 use crate::consensus::summary::Summary;

@@ -132,7 +132,8 @@ impl Delivery {
     }
 
     /// Closes a connection whose write has failed with SessionMoved, and drops the replies to the reads that the write
-    /// carried. The error may belong to an older request that looks the same, in which case those reads ran too early.
+    /// carried. A client may reuse xids after it reconnects, so the error may belong to a request of an earlier
+    /// connection. In that case, those reads ran too early.
     pub fn moved(&mut self, number: Number) {
         while self.items.pop_if(|item| matches!(item, Item::Read { number: of, .. } if *of == number)).is_some() {}
         self.items.push(Item::Close { number });

@@ -119,7 +119,7 @@ pub(crate) struct MultiReadLimits {
 
 impl MultiReadLimits {
     pub(crate) const DEFAULT: Self = MultiReadLimits { ops_max: usize::MAX, bytes_max: 64 << 20 };
-    /// The length of a frame has 31 bits.
+    /// Half the range of a frame's signed 32-bit length.
     const BYTES_MAX: usize = 1 << 30;
 
     /// A value of 0 or less disables that limit.
@@ -135,8 +135,8 @@ pub(super) struct ReadLimits<'a> {
     pub reply_max: usize,
     /// The lowest zxid that the reply header may have.
     pub zxid_floor: i64,
-    /// For a setWatches: this batch, and where the last one ended. Without it, the request is one batch and does not
-    /// catch up.
+    /// For a setWatches: this batch, and where the last one ended. If `None`, all watches are restored in one call, and
+    /// the events that persistent watches have missed are not replayed.
     pub batch: Option<(Batch<'a>, &'a mut Option<Box<Cursor>>)>,
     pub multi_read: MultiReadLimits,
     pub dialect: Dialect,
@@ -167,7 +167,7 @@ pub(super) enum Progress {
     TooLarge(usize),
 }
 
-/// As [`execute`], within limits. Also returns the work of looking at the tree and encoding.
+/// As [`execute`], within limits. Also returns the cost of the lookups and the encoding, in the units of `super::work`.
 pub(super) fn execute_within(
     tree: &Tree,
     policy: &Policy,
