@@ -295,6 +295,8 @@ impl<S: SharedTree> Step<'_, S> {
         // A vote may be old, and a leader's history grows. So one that ranks lower is only refused at LEADERINFO.
         let committed = self.healing().commitment.zxid();
         let would_lead = peer.rank > self.own_rank().max((committed.epoch().into(), committed));
+        // So is one that seems to have no write that competes with a standalone run, because that refusal is permanent.
+        let would_lead = would_lead && !(peer.serves && self.healing().standalone.is_some());
         let is_candidate = peer.standing != Standing::Damaged && peer.rank.0 >= 0;
         if let Some(guard) = self.conflict_with(from, peer, would_lead).filter(|_| is_candidate) {
             if before.is_none() {

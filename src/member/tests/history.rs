@@ -155,6 +155,16 @@ fn a_standalone_run_wins_unless_a_voter_has_a_later_transaction() {
 }
 
 #[test]
+fn an_old_vote_of_the_leader_does_not_keep_a_standalone_run_out() {
+    let mut world = after_standalone_run();
+    let vote = Vote { leader: 2, zxid: z(3), epoch: 2, round: 1 };
+    let notification = Notification::new(PeerState::Leading, vote, &servers(&[1, 2, 3], &[], 0));
+    let old = Summary { serves: true, last_write: z(3), ..peer(OURS, &[3, 1]) };
+    world.input(Input::Vote { from: 2, notification, extension: Some(extension_of(&old)) });
+    assert_eq!(offers(&mut world, peer(OURS, &[3, 2])), Some(Zxid(-1)));
+}
+
+#[test]
 fn standalone_writes_give_way_only_to_competing_writes_and_are_kept() {
     let mut world = after_standalone_run();
     assert_eq!(offers(&mut world, peer(OURS, &[3, 1])), Some(Zxid(-1)));
