@@ -191,6 +191,11 @@ fn overwrite_the_volume(server: &Server) {
             create(client, "/before").await;
             while written < 120 && client.set_data("/before", &vec![1; 300_000], -1).await.is_ok() {
                 written += 1;
+                // On a busy machine, the logs of the three retained snapshots could otherwise fill the volume.
+                let is_behind = || server.log().lines().last().is_some_and(|line| line.contains("skipping a snapshot"));
+                for _ in (0..20).take_while(|_| is_behind()) {
+                    tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+                }
             }
         });
     }
