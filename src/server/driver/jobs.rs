@@ -17,6 +17,7 @@ use std::path::Path;
 use std::sync::mpsc::Receiver;
 
 /// An item in the job thread's FIFO queue.
+#[expect(clippy::large_enum_variant, reason = "only a few tasks wait at a time")]
 pub(super) enum Task {
     /// A job of the core, with the leader's link if the job receives a snapshot.
     Job(Job, Option<Link>),

@@ -174,7 +174,7 @@ impl Check<'_> {
         }
     }
 
-    /// A power cut must not take back what a start has loaded (D9).
+    /// A power cut must not undo what a start has loaded (D9).
     pub fn names_are_durable(&mut self, n: usize, loaded: &Loaded) {
         if let Some(path) = unsynced_name(&self.nodes[n]).filter(|_| loaded.loss.is_none() && self.state.checks_rules) {
             self.fail_always(n, format_args!("D9: starts with {}, whose name is not durable", path.display()));
@@ -463,7 +463,7 @@ fn check_diffs(node: &Node, files: &Files, last: Zxid) -> Result<(), String> {
     Ok(())
 }
 
-/// A snapshot, log or epoch file that a power cut could take back.
+/// A snapshot, log or epoch file that a power cut could undo.
 fn unsynced_name(node: &Node) -> Option<PathBuf> {
     let is_data = |name: &str| match name.split_once('.') {
         Some((kind, zxid)) => matches!(kind, "snapshot" | "log") && u64::from_str_radix(zxid, 16).is_ok(),
