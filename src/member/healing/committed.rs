@@ -26,14 +26,17 @@ pub(super) struct Commitment {
 impl Commitment {
     /// All that a standalone server wrote is committed, unless it ran on a member's directory. So data of epoch 0 needs
     /// no record.
-    pub fn new(recorded: Committed, tree: &Tree, describes_tree: bool, was_member: bool) -> Self {
+    pub fn new(recorded: Committed, tree: &Tree, describes_tree: bool, standalone_after: Option<Zxid>) -> Self {
         let last = tree.zxid();
         let is_file_ahead = !describes_tree || (0..recorded.zxid).contains(&last.0);
         let known = if is_file_ahead {
             // A prefix of committed transactions is committed.
-            let is_prefix = describes_tree && !was_member && last.counter() > 0;
-            Committed { zxid: if is_prefix { last.0 } else { 0 }, ..Committed::default() }
-        } else if last.epoch() == 0 && recorded.zxid == 0 && !was_member && has_client_znodes(tree) {
+            let prefix = standalone_after.unwrap_or(last);
+            Committed {
+                zxid: if describes_tree && prefix.counter() > 0 { prefix.0 } else { 0 },
+                ..Committed::default()
+            }
+        } else if last.epoch() == 0 && recorded.zxid == 0 && standalone_after.is_none() && has_client_znodes(tree) {
             describe(tree)
         } else {
             recorded

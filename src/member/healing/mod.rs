@@ -95,7 +95,7 @@ impl Healing {
             None if is_chosen => None,
             None => standing::shortfall(&state, membership.me(), last, described.is_some()).map(Finding::Incomplete),
         };
-        let commitment = committed::Commitment::new(committed, tree, described.is_some(), standalone.is_some());
+        let commitment = committed::Commitment::new(committed, tree, described.is_some(), standalone);
         state.lineage = described.unwrap_or_else(|| tree.lineage().chosen_at(recorded.chosen_ms()));
         if let Some(after) = standalone {
             state.lineage = state.lineage.with_standalone_run(after, tree.digest());

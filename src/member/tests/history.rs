@@ -165,6 +165,13 @@ fn an_old_vote_of_the_leader_does_not_keep_a_standalone_run_out() {
 }
 
 #[test]
+fn a_standalone_run_on_a_shortened_copy_keeps_its_committed_prefix() {
+    let setup = member(|state| state.standalone_after = Some(z(3).0));
+    let mut world = setup.with(|setup| setup.markers.committed.zxid = z(9).0).start();
+    assert_eq!(offers(&mut world, peer(FOREIGN, &[9, 1])), None);
+}
+
+#[test]
 fn standalone_writes_give_way_only_to_competing_writes_and_are_kept() {
     let mut world = after_standalone_run();
     assert_eq!(offers(&mut world, peer(OURS, &[3, 1])), Some(Zxid(-1)));
