@@ -180,7 +180,11 @@ impl<S: SharedTree> Step<'_, S> {
         let healing = self.healing();
         if has_lost && healing.standing() == Standing::New {
             healing.note_ensemble_exists();
-        } else if has_lost && healing.standing() == Standing::Intact && healing.state.phase == Phase::Settled {
+        } else if has_lost
+            && healing.finding.is_none()
+            && healing.yields_to_ms.is_none()
+            && healing.state.phase == Phase::Settled
+        {
             let why = format!("it ends at {last}, but server.{from} knows that it has reached {}", peer.acknowledged);
             (healing.finding, healing.state.acknowledged) = (Some(Finding::Incomplete(why)), peer.acknowledged.0);
         } else {
