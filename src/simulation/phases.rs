@@ -94,7 +94,7 @@ impl Run {
             operator::stop_all(&mut self.world);
             let list = operator::replace_server_list(&mut self.world);
             self.world.check().server_list_replaced(list);
-            operator::start_all(&mut self.world);
+            self.injector.start_all_but_held(&mut self.world);
         }
         self.expect(RECOVERY_MS, &World::commits, "the ensemble does not serve with a new server list")
     }

@@ -73,6 +73,10 @@ impl Budget {
         self.0[n].held_until = Some(promised.max(world.history.last()));
     }
 
+    pub fn holds(&self, n: usize) -> bool {
+        self.0[n].held_until.is_some()
+    }
+
     /// An epoch that a held member has accepted may never begin.
     pub fn calm_down(&mut self, world: &World) {
         let last = (0..self.0.len()).map(|n| world.checker.files(n).last()).max().unwrap_or_default();

@@ -114,6 +114,11 @@ impl Injector {
         self.budget.calm_down(world);
     }
 
+    /// Starts the members that the budget does not keep down.
+    pub fn start_all_but_held(&self, world: &mut World) {
+        (0..world.nodes.len()).filter(|n| !self.budget.holds(*n)).for_each(|n| world.switch_on(n));
+    }
+
     /// Whether all servers have the server list that they are to have.
     pub fn has_grown(&self) -> bool {
         self.ungrown.is_empty()
