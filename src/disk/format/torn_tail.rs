@@ -171,10 +171,11 @@ pub(super) fn examine<F: DiskFile>(file: &Arc<F>, offset: u64, body_max: usize, 
         body_max,
         writer,
     };
-    let was_synced =
-        writer != Writer::Copied && sync_mark::find(&**file, offset)?.is_some_and(|durable| durable > offset);
+    // A copy may have the mark of a later write. It must be truncated, because the next start no longer sees a copy.
+    let has_later_mark = sync_mark::find(&**file, offset)?.is_some_and(|durable| durable > offset);
+    let was_synced = has_later_mark && writer != Writer::Copied;
     let is_damage = was_synced || evidence.has_other_length()? || evidence.was_closed()?;
-    if stop == StopReason::Padding && evidence.later.is_none() && !is_damage {
+    if stop == StopReason::Padding && evidence.later.is_none() && !is_damage && !has_later_mark {
         return Ok(Verdict::End);
     }
     let torn = !is_damage && evidence.looks_torn()? && evidence.may_be_unsynced()?;
