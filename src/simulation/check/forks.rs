@@ -138,7 +138,9 @@ impl Check<'_> {
         let Some(dropped) = written.or(kept.clone()) else { return };
         let has_competitor = history.iter().any(|other| changes_znode(other) && !contains(&files.transactions, other));
         let (may_yield, zxid) = (files.may_yield, kept.as_ref().unwrap_or(&dropped).0);
-        if changes_znode(&dropped) && self.nodes[n].disk.holds(&dropped.1) {
+        // A snapshot has the writes of a log that was superseded earlier.
+        let is_in_use = |path: &std::path::Path| !path.to_string_lossy().contains("superseded-log");
+        if changes_znode(&dropped) && self.nodes[n].disk.holds(&dropped.1, is_in_use) {
             files.dropped = Some(dropped);
         }
         self.reach(Situation::WritesDropped);
@@ -151,7 +153,8 @@ impl Check<'_> {
 
     /// No purge has removed the acknowledged write that member `n` has dropped (H7).
     pub(super) fn still_has_dropped(&mut self, n: usize) {
-        let dropped = self.state.files[n].dropped.as_ref().filter(|(_, record)| !self.nodes[n].disk.holds(record));
+        let dropped =
+            self.state.files[n].dropped.as_ref().filter(|(_, record)| !self.nodes[n].disk.holds(record, |_| true));
         if let Some(zxid) = dropped.map(|(zxid, _)| *zxid) {
             self.fail_always(n, format_args!("H7: no file has the acknowledged write {zxid} that it has dropped"));
         }

@@ -64,9 +64,12 @@ impl SimDisk {
         self.lock().inodes.iter_mut().for_each(|(id, inode)| inode.is_unreadable = Some(*id) == unreadable);
     }
 
-    /// Whether any file contains these bytes.
-    pub(crate) fn holds(&self, bytes: &[u8]) -> bool {
+    /// Whether any file that `counts` contains these bytes.
+    pub(crate) fn holds(&self, bytes: &[u8], counts: impl Fn(&Path) -> bool) -> bool {
         let state = self.lock();
-        state.names.files().any(|(_, id)| state.inodes[&id].content.windows(bytes.len()).any(|part| part == bytes))
+        state
+            .names
+            .files()
+            .any(|(path, id)| counts(path) && state.inodes[&id].content.windows(bytes.len()).any(|part| part == bytes))
     }
 }
