@@ -460,7 +460,9 @@ impl Check<'_> {
             kind::ACK => self.local_rule(n, zxid <= durable, format_args!("D2: ACK of {zxid}, on disk is {durable}")),
             kind::ACKEPOCH => {
                 self.state.uncountable.extend(files.must_not_count().then_some(p.links[&id].wire));
-                self.local_rule(n, accepted == view.epoch, format_args!("D4: ACKEPOCH with epoch {accepted} on disk"));
+                let observes = p.active().is_some_and(|active| !Voters::of(active).contains(p.id()));
+                let is_durable = accepted == view.epoch || observes && accepted > view.epoch;
+                self.local_rule(n, is_durable, format_args!("D4: ACKEPOCH with epoch {accepted} on disk"));
             }
             kind::LEADERINFO if p.is_leader => {
                 let reported = p.role.reported_epoch;
