@@ -237,6 +237,9 @@ impl<S: SharedTree> Step<'_, S> {
                 format!("the leader's epoch {epoch} is older than this server's current epoch {}", epochs.current);
             self.end_role_and_pause(why, pause_ms);
         } else if epoch < epochs.accepted {
+            if self.observes_earlier_epoch(epoch) {
+                return self.member.ending.is_none();
+            }
             // Without a pause, this server would be back at once.
             self.end_role_and_pause(
                 zab::Rejection::StaleLeader { epoch, accepted: epochs.accepted }.to_string(),
@@ -246,6 +249,22 @@ impl<S: SharedTree> Step<'_, S> {
             quorum.stale_leaders_since_ms = None;
         }
         self.member.ending.is_none()
+    }
+
+    /// A leader begins a later epoch for a voter that has accepted one, but not for an observer. So after `syncLimit` an
+    /// observer follows an established leader anyway. Its `acceptedEpoch` stays, in case it votes again.
+    fn observes_earlier_epoch(&mut self, epoch: i64) -> bool {
+        let (now_ms, sync_ms) = (self.now.ms(), self.member.settings.times.sync_ms);
+        let applies = self.member.settings.self_healing && self.member.role.as_learner().learner.observes();
+        let quorum = self.member.quorum();
+        let has_lasted = applies
+            && quorum.election.vote().epoch == epoch
+            && now_ms - *quorum.stale_leaders_since_ms.get_or_insert(now_ms) >= sync_ms;
+        if has_lasted {
+            quorum.stale_leaders_since_ms = None;
+            self.member.role.as_learner().learner.lower_accepted_epoch(epoch);
+        }
+        has_lasted
     }
 
     /// The log is durable up to `zxid`. No write is answered before the logs of a quorum are (DURABLE).

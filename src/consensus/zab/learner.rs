@@ -162,9 +162,9 @@ impl Learner {
         self.epochs.current = current;
     }
 
-    /// Accepts any epoch. Only an observer may, because no quorum counts on its promise.
-    pub(crate) fn forget_accepted_epoch(&mut self) {
-        self.epochs.accepted = 0;
+    /// Acts as if no later epoch had been accepted. Only an observer may, because no quorum counts on its promise.
+    pub(crate) fn lower_accepted_epoch(&mut self, epoch: i64) {
+        self.epochs.accepted = epoch;
     }
 
     /// The leader's epoch, or 0 before LEADERINFO.

@@ -117,7 +117,7 @@ impl<S: SharedTree> Step<'_, S> {
         let (yields, learning) = (self.healing().yields_to_ms.is_some(), self.member.role.as_learner());
         if yields && learning.learner.observes() {
             (learning.epochs.accepted, learning.epochs.current) = (0, 0);
-            learning.learner.forget_accepted_epoch();
+            learning.learner.lower_accepted_epoch(0);
         }
     }
 
