@@ -45,6 +45,8 @@ struct Dispute {
     verdict: Verdict,
     /// This member has left a sync to ask for a snapshot.
     has_yielded: bool,
+    /// This member was elected, and could not synchronize a learner from its log.
+    has_withheld: bool,
     /// Since when this member has been voting in vain.
     looking_since_ms: Option<i64>,
     shuns_until_ms: i64,
@@ -139,6 +141,12 @@ impl Divergence {
                 dispute.shuns_until_ms = dispute.shuns_until_ms.max(now_ms + 2 * sync_ms);
                 Verdict::Confirmed
             }
+            // Logs of different lengths cannot be compared, and no undisputed member is left to send a snapshot.
+            _ if dispute.has_withheld
+                && voters.ids().all(|id| id == me || self.voters.get(&id).is_some_and(|it| it.has_dispute)) =>
+            {
+                Verdict::Tied
+            }
             _ if voters.is_quorum(|id| tree_of(id).map_or(id != dispute.leader, |tree| tree == own)) => Verdict::Open,
             _ if voters.ids().all(is_unsettled) => Verdict::Tied,
             _ => Verdict::Outvoted,
@@ -165,6 +173,7 @@ impl Dispute {
             leader,
             verdict: Verdict::Open,
             has_yielded: false,
+            has_withheld: false,
             looking_since_ms: None,
             shuns_until_ms: shuns_until_ms.unwrap_or(i64::MIN),
             stance: Stance { is_candidate: false, shuns_leader: shuns_until_ms.is_some() },
@@ -267,8 +276,9 @@ impl<S: SharedTree> Step<'_, S> {
     /// On a leader whose tree no quorum has confirmed: whether this sync could make a learner agree without a comparison.
     pub(super) fn withholds_sync(&mut self, member: ServerId, is_snapshot: bool) -> bool {
         let applies = self.member.settings.has_extension && !mutant::is(Mutant::DisputedTreeLeads);
-        self.member.quorum().divergence.dispute.as_ref().is_some_and(|dispute| {
+        self.member.quorum().divergence.dispute.as_mut().is_some_and(|dispute| {
             let is_unconfirmed = matches!(dispute.verdict, Verdict::Open | Verdict::Outvoted);
+            dispute.has_withheld |= applies && is_unconfirmed && is_snapshot;
             applies && is_unconfirmed && (is_snapshot || member == dispute.leader)
         })
     }
