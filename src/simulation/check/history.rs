@@ -358,6 +358,7 @@ impl History {
             self.fail(format!("MONOTONE: a backup is restored as {zxid}, after {}", self.last()));
         }
         tree.replace_at(zxid);
+        self.expired.retain(|session| !tree.sessions().contains_key(session));
         self.tree = tree;
         let paths: Vec<String> = self.values.keys().cloned().collect();
         paths.iter().for_each(|path| self.record_value(path, zxid));
