@@ -148,7 +148,9 @@ pub(super) fn load(
         recover(&RealDisk, config, |config| disk_threads::storage(config, clock))?;
 
     // One core is left to the log and the other threads.
-    let reactors = std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).clamp(1, REACTORS_MAX);
+    let by_cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1);
+    let configured = usize::try_from(config.reactor_threads()).ok().filter(|count| *count > 0);
+    let reactors = configured.unwrap_or_else(by_cores).clamp(1, REACTORS_MAX);
     let recovered = Recovered {
         tree: &mut data.tree,
         rules: rules(&config, &storage, policy),

@@ -10,7 +10,7 @@ use crate::disk::procedures::{NODES_PER_STEP, SnapshotStream};
 use crate::member::{Disconnect, Input, Output, Transfer};
 use crate::server::disk_threads::restart::restart_or_exit;
 use crate::server::net::port_moves::PortMoves;
-use crate::server::peers::{self, Election, Host, Link, Listener, Peers};
+use crate::server::peers::{self, Election, Host, Link, Listener, Loan, Peers};
 use crate::telemetry::metrics;
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
@@ -32,12 +32,22 @@ impl State {
         self.member.wants_packets() && !self.is_replacing_files
     }
 
+    /// Queues the packets of a step, with one hold of each link's lock.
+    pub(super) fn send_staged(&mut self, effects: &mut Effects) {
+        for (link, packets) in self.staged.drain() {
+            effects.flush.extend(self.links.get(&link).filter(|link| link.send(packets)).cloned());
+        }
+    }
+
     pub(super) fn queue_for_peers(&mut self, output: Output, effects: &mut Effects) {
+        if let Output::Transfer { link, .. } | Output::Close { link, .. } = &output
+            && let Some(packets) = self.staged.remove(link)
+        {
+            effects.flush.extend(self.links.get(link).filter(|link| link.send(packets)).cloned());
+        }
         let Some(Network { peers, election, listener, client_ports }) = &mut self.network else { return };
         match output {
-            Output::Send { link, packet } => {
-                effects.flush.extend(self.links.get(&link).filter(|link| link.send(packet)).cloned());
-            }
+            Output::Send { link, packet } => self.staged.entry(link).or_default().push(packet),
             Output::Transfer { link, what } => {
                 effects.flush.extend(self.links.get(&link).filter(|link| link.transfer(what)).cloned());
             }
@@ -70,6 +80,14 @@ impl State {
     }
 }
 
+impl Driver {
+    /// Waits until the core wants packets.
+    fn wait_for_core(&self, is_stall: bool) {
+        let wait = || drop(self.wait_until(State::wants_packets));
+        if is_stall { self.stalled(wait) } else { wait() }
+    }
+}
+
 impl Host for Driver {
     fn voted(&self, from: ServerId, notification: Notification, extension: Option<Extension>) {
         let vote = Input::Vote { from, notification, extension };
@@ -91,9 +109,22 @@ impl Host for Driver {
 
     fn received(&self, link: LinkId, packets: Vec<Packet>, is_stall: bool) {
         if !self.step_locked(self.lock(), Input::Packets { link, packets }, 0) {
-            let wait = || drop(self.wait_until(State::wants_packets));
-            if is_stall { self.stalled(wait) } else { wait() }
+            self.wait_for_core(is_stall);
         }
+    }
+
+    fn borrow(&self, loan: Loan) {
+        if self.is_serving() {
+            drop(self.loans.try_send(loan));
+        }
+    }
+
+    fn loan_ended(&self, is_stall: bool) {
+        let barrier = self.lock().barrier_for_lender.take();
+        if let Some(job) = barrier {
+            self.step(Input::JobDone(self.run_barrier(job)));
+        }
+        self.wait_for_core(is_stall);
     }
 
     fn closed(&self, link: LinkId, reason: Disconnect) {

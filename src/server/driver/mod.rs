@@ -1,11 +1,12 @@
 //! The production driver of [`Member`]: one mutex around the core, and the queues that its outputs go to.
 //!
 //! There is no core thread. A step runs on the thread that has the input: a reactor, the reader of a peer, the log
-//! thread, the job thread or the timer. Reads never take this mutex. Locks are taken in this order: log, core, tree,
-//! mailbox; a thread that holds the core may try for the log, but never waits for it.
+//! thread, the job thread or the timer. Reads never take this mutex. Locks are taken in this order: log or loan, core,
+//! tree, mailbox; a thread that holds the core may try for the log, but never waits for it.
 //!
 //! The driver makes no protocol decision. It must not depend on `admin` or `clients`, nor on Zab or the election.
 
+mod feeder;
 mod health;
 mod jobs;
 mod lifecycle;
@@ -17,13 +18,14 @@ mod step;
 pub(super) mod tests;
 mod watch_totals;
 
+pub(super) use feeder::Feeder;
 pub(super) use health::Vitals;
 pub(super) use mailbox::Arrival;
 
 use super::disk_threads::audit_log::AuditLog;
 use super::disk_threads::log_thread::Log;
 use super::locked;
-use super::peers::Link;
+use super::peers::{Link, Loan};
 use super::tree_lock::TreeLock;
 use crate::config::Ensemble;
 use crate::consensus::membership::Membership;
@@ -31,7 +33,7 @@ use crate::consensus::zab::{LinkId, ServerId};
 use crate::disk::RealDisk;
 use crate::disk::markers::Committed;
 use crate::disk::procedures::Storage;
-use crate::member::{Input, LockTimes, Member, Mode, Now, Output, SharedTree, Stall, Status};
+use crate::member::{Input, Job, LockTimes, Member, Mode, Now, Output, SharedTree, Stall, Status};
 use crate::os::clock::Clock;
 use crate::reactor::{Delivery, Reactor, Submission};
 use crate::state::tree::Tree;
@@ -44,6 +46,7 @@ use mailbox::Mailbox;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
+use tokio::sync::mpsc;
 use watch_totals::WatchTotals;
 
 /// The most reactors that a server has.
@@ -71,6 +74,9 @@ pub(super) struct Driver {
     epoch_files: Mutex<()>,
     /// For the inline writes of a standalone server.
     log: OnceLock<Arc<Log>>,
+    /// Carries busy links to the [`Feeder`] that has taken the receiver.
+    loans: mpsc::Sender<Loan>,
+    offered_loans: Mutex<Option<mpsc::Receiver<Loan>>>,
     state: Mutex<State>,
     /// Wakes the log thread.
     log_work: Condvar,
@@ -99,6 +105,10 @@ struct State {
     serving_since_ms: i64,
     log: LogQueue,
     links: HashMap<LinkId, Link>,
+    /// The packets of the current step, for each link that has any. Empty between steps.
+    staged: HashMap<LinkId, Vec<bytes::Bytes>>,
+    /// A barrier that packets of a lent link have caused. The link's thread runs it, so that no client waits for the disk.
+    barrier_for_lender: Option<Job>,
     /// Set while a member of an ensemble runs.
     network: Option<Network>,
     /// The job thread's queue.
@@ -129,8 +139,9 @@ impl Driver {
     ) -> Driver {
         assert!(reactors <= REACTORS_MAX, "{reactors} reactors, and wake-up bits for {REACTORS_MAX}");
         let status = member.status();
+        let (loans, offered_loans) = mpsc::channel(feeder::LOANS_MAX);
         let driver = Driver {
-            tree: TreeLock::new(tree),
+            tree: TreeLock::new(tree, reactors),
             mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
             watches: WatchTotals::new(reactors),
             clock,
@@ -143,12 +154,16 @@ impl Driver {
             membership: Mutex::new(membership),
             epoch_files: Mutex::new(()),
             log: OnceLock::new(),
+            loans,
+            offered_loans: Mutex::new(Some(offered_loans)),
             state: Mutex::new(State {
                 member,
                 outputs: Vec::new(),
                 serving_since_ms: status.serving_since_ms,
                 log: LogQueue::default(),
                 links: HashMap::new(),
+                staged: HashMap::new(),
+                barrier_for_lender: None,
                 network: None,
                 jobs: None,
                 committed: None,
@@ -203,9 +218,22 @@ impl Driver {
 
     /// Passes a reactor's batch to the core. If `may_block`, the caller writes a single record to the log itself.
     pub fn submit(&self, generation: u64, submissions: &mut Vec<Submission>, may_block: bool) {
+        if let Some(input) = self.requests(generation, submissions) {
+            self.step_locked(self.lock(), input, usize::from(may_block));
+        }
+    }
+
+    fn requests(&self, generation: u64, submissions: &mut Vec<Submission>) -> Option<Input> {
+        if submissions.is_empty() {
+            return None;
+        }
         let submissions = std::mem::replace(submissions, Vec::with_capacity(submissions.len()));
-        let input = Input::Requests { generation, since_us: self.clock.now_us(), submissions };
-        self.step_locked(self.lock(), input, usize::from(may_block));
+        Some(Input::Requests { generation, since_us: self.clock.now_us(), submissions })
+    }
+
+    /// Whether a step would have to wait for another thread.
+    pub fn is_core_locked(&self) -> bool {
+        self.state.try_lock().is_err()
     }
 
     /// Runs a query under the core's lock. Writes wait meanwhile.
@@ -284,7 +312,7 @@ impl SharedTree for Driver {
     }
 
     fn read_timed(&self, visit: impl FnOnce(&Tree)) -> LockTimes {
-        let (held_us, waited_us) = self.tree.read_waited(|tree| self.time(|| visit(tree)));
+        let (held_us, waited_us) = self.tree.read_waited(None, |tree| self.time(|| visit(tree)));
         LockTimes { waited_us, held_us }
     }
 

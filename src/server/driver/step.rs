@@ -32,24 +32,34 @@ impl Driver {
     /// Like [`Driver::step`], with the lock already held. The caller writes up to `inline_max` records itself if the
     /// log thread sleeps and the disk is quick. Returns whether more packets may be read from peers.
     pub(super) fn step_locked(&self, state: MutexGuard<'_, State>, input: Input, inline_max: usize) -> bool {
-        let (mut wants_packets, mut barrier) = self.step_once(state, input, inline_max);
+        let (mut wants_packets, mut barrier) = self.step_together(state, [input], inline_max);
         while let Some(job) = barrier {
             let done = Input::JobDone(self.run_barrier(job));
-            (wants_packets, barrier) = self.step_once(self.lock(), done, 0);
+            (wants_packets, barrier) = self.step_together(self.lock(), [done], 0);
         }
         wants_packets
     }
 
-    fn step_once(&self, mut guard: MutexGuard<'_, State>, input: Input, inline_max: usize) -> (bool, Option<Job>) {
-        let (state, now, mut effects) = (&mut *guard, self.now(), Effects::default());
-        let (mut outputs, has_requests) = (std::mem::take(&mut state.outputs), matches!(input, Input::Requests { .. }));
-        state.member.handle(now, input, self, &mut outputs);
-        outputs.drain(..).for_each(|output| self.queue(state, output, &mut effects));
+    /// Takes a step for each input, and then carries out the outputs of all. The caller must have the barrier run.
+    pub(super) fn step_together(
+        &self,
+        mut guard: MutexGuard<'_, State>,
+        inputs: impl IntoIterator<Item = Input>,
+        inline_max: usize,
+    ) -> (bool, Option<Job>) {
+        let (state, mut effects) = (&mut *guard, Effects::default());
+        let mut outputs = std::mem::take(&mut state.outputs);
+        for input in inputs {
+            let (now, has_requests) = (self.now(), matches!(input, Input::Requests { .. }));
+            state.member.handle(now, input, self, &mut outputs);
+            outputs.drain(..).for_each(|output| self.queue(state, output, &mut effects));
+            if has_requests {
+                state.member.record_proposal_time(self.clock.now_us() - now.us);
+            }
+        }
         outputs.shrink_to(OUTPUTS_KEPT);
         state.outputs = outputs;
-        if has_requests {
-            state.member.record_proposal_time(self.clock.now_us() - now.us);
-        }
+        state.send_staged(&mut effects);
         self.published.outstanding.store(state.member.outstanding(), Ordering::Relaxed);
 
         let inline = self.take_for_inline_write(&mut state.log, if effects.barrier.is_some() { 0 } else { inline_max });

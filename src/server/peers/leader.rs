@@ -2,8 +2,10 @@
 //! learner gets one thread that reads and one that sends. Must not depend on the state of the protocol.
 
 use super::handshakes::Handshakes;
-use super::link::{Link, PacketReader};
+use super::link::Link;
+use super::loan::Lender;
 use super::packet_budget::PacketBudget;
+use super::packet_reader::PacketReader;
 use super::{Peers, ports};
 use crate::consensus::zab::{Packet, ServerId, kind};
 use crate::member::{Disconnect, Port};
@@ -189,7 +191,7 @@ impl Shared {
         }
         let reader = PacketReader::of_learner(socket.try_clone()?, peers.packet_max);
         let link = Link::start(peers, peers.next_link.fetch_add(1, Ordering::Relaxed), peer, socket, reader)?;
-        let (mut reservation, mut count) = (self.packet_budget.open(), 0);
+        let (mut reservation, mut count, mut lender) = (self.packet_budget.open(), 0, Lender::new());
         let error = loop {
             let is_arriving = |bytes| {
                 peers.host.received(link.id, Vec::new(), false);
@@ -209,6 +211,9 @@ impl Shared {
             peers.host.received(link.id, packets, false);
             if reservation.release() {
                 link.reader().shrink();
+            }
+            if let Err(error) = lender.lend_if_busy(peers, &link, false) {
+                break error;
             }
         };
         let was_closed_here = link.is_closed();

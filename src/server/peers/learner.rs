@@ -1,7 +1,9 @@
 //! The dialling side of a quorum connection: one attempt to reach a leader or an observer master, the handshake, and
 //! the thread that reads from it. Must not depend on the state of the protocol: the core decides when to try again.
 
-use super::link::{Link, PacketReader, ends_batch};
+use super::link::Link;
+use super::loan::Lender;
+use super::packet_reader::{PacketReader, ends_batch};
 use super::{Peers, millis};
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::member::{Disconnect, Port};
@@ -95,6 +97,7 @@ fn read(peers: &Peers, link: &Link) -> Disconnect {
         peers.host.received(link.id, Vec::new(), false);
         Ok(())
     };
+    let mut lender = Lender::new();
     let error = loop {
         match link.read(is_arriving) {
             // The wait during a TRUNC or SNAP sync is not a stall: the core expects no packets from the leader then.
@@ -103,6 +106,9 @@ fn read(peers: &Peers, link: &Link) -> Disconnect {
                 peers.host.received(link.id, packets, is_stall);
             }
             Err(error) => break error,
+        }
+        if let Err(error) = lender.lend_if_busy(peers, link, true) {
+            break error;
         }
     };
     let closing = Instant::now();

@@ -3,16 +3,18 @@
 //! not depend on the state of the protocol.
 
 use super::Peers;
-use super::frames::{self, WrongChecksum};
+use super::frames;
+use super::packet_reader::{CHUNK, PacketReader};
 use crate::consensus::zab::{LinkId, Packet, Violation, kind};
 use crate::member::Transfer;
 use crate::os::platform;
 use crate::server::{locked, thread};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
-use std::io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
-use std::io::{self, IoSlice, Read, Write};
+use std::io::ErrorKind::{Interrupted, WouldBlock};
+use std::io::{self, IoSlice, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
@@ -22,8 +24,6 @@ const QUEUE_MAX: usize = 256 << 20;
 /// Packets that may be queued for all links; above this, each link with more than its share is closed. A packet is in
 /// memory once, and costs each queue only an entry.
 const PACKETS_MAX: usize = 16 << 20;
-/// Bytes read and written at a time.
-const CHUNK: usize = 64 << 10;
 /// Packets written at a time (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
 /// The maximum number of writes in one flush. If other threads keep queueing packets, the sending thread takes over.
@@ -43,141 +43,6 @@ impl Backlog {
     fn is_exceeded_by(&self, queue: &Queue) -> bool {
         let share = PACKETS_MAX / self.links.load(Ordering::Relaxed).max(1);
         queue.bytes > QUEUE_MAX || self.packets.load(Ordering::Relaxed) > PACKETS_MAX && queue.packets > share
-    }
-}
-
-/// Reads packets off a socket.
-#[derive(Debug)]
-pub struct PacketReader {
-    socket: TcpStream,
-    /// Received bytes that have not been decoded yet.
-    buffer: BytesMut,
-    /// The buffer for one read from the socket.
-    chunk: Box<[u8]>,
-    max: usize,
-    /// The number of handshake packets that are still expected. They are limited to about one [`CHUNK`].
-    handshake_packets: usize,
-    has_greeting: bool,
-    /// Set if the first packet had a checksum.
-    frames: Option<frames::Decoder>,
-    has_wrong_checksum: bool,
-}
-
-impl PacketReader {
-    /// Creates a reader for packets with at most `max` bytes of data.
-    pub fn new(socket: TcpStream, max: usize) -> Self {
-        PacketReader {
-            socket,
-            buffer: BytesMut::new(),
-            chunk: vec![0; CHUNK].into(),
-            max,
-            handshake_packets: 0,
-            has_greeting: false,
-            frames: None,
-            has_wrong_checksum: false,
-        }
-    }
-
-    /// Creates a reader for a learner's connection. Its first two packets, FOLLOWERINFO or OBSERVERINFO and then
-    /// ACKEPOCH, must be short.
-    pub fn of_learner(socket: TcpStream, max: usize) -> Self {
-        PacketReader { handshake_packets: 2, ..PacketReader::new(socket, max) }
-    }
-
-    /// The next packet, if it has been read already.
-    fn buffered_packet(&mut self) -> io::Result<Option<Packet>> {
-        let invalid = |violation| io::Error::new(io::ErrorKind::InvalidData, violation);
-        let mut packet = Packet::decode(&mut self.buffer, self.max).map_err(invalid)?;
-        if let Some(packet) = &mut packet {
-            if !std::mem::replace(&mut self.has_greeting, true) {
-                self.open_greeting(packet).map_err(|error| self.refuse(error))?;
-            }
-            self.handshake_packets = self.handshake_packets.saturating_sub(1);
-        } else if self.handshake_packets > 0 && self.buffer.len() > CHUNK {
-            return Err(invalid(Violation::new("handshake packet is longer than 64 KB")));
-        }
-        Ok(packet)
-    }
-
-    /// A learner sends nothing more until it has LEADERINFO, so in both directions frames follow the first packet.
-    fn open_greeting(&mut self, packet: &mut Packet) -> Result<(), WrongChecksum> {
-        if frames::open_greeting(packet)? {
-            self.frames.insert(frames::Decoder::default()).decode(&self.buffer.split(), &mut self.buffer)?;
-        }
-        Ok(())
-    }
-
-    fn refuse(&mut self, error: WrongChecksum) -> io::Error {
-        self.has_wrong_checksum = true;
-        self.buffer.clear();
-        let _ = self.socket.shutdown(Shutdown::Both);
-        io::Error::new(io::ErrorKind::InvalidData, error)
-    }
-
-    /// Reads from the socket once, and adds to the buffer what is verified or has no checksum. Returns false at the end.
-    fn fill(&mut self) -> io::Result<bool> {
-        let count = if self.has_wrong_checksum { 0 } else { self.socket.read(&mut self.chunk)? };
-        match self.frames.as_mut().filter(|_| count > 0) {
-            Some(frames) => {
-                frames.decode(&self.chunk[..count], &mut self.buffer).map_err(|error| self.refuse(error))?
-            }
-            None => self.buffer.extend_from_slice(&self.chunk[..count]),
-        }
-        Ok(count > 0)
-    }
-
-    /// Waits for a packet, and returns it with those that arrived along with it. While an incomplete packet exceeds a
-    /// [`CHUNK`] or a frame is arriving, calls `hold` with the packet's current length; an error ends the read.
-    fn read_batch(&mut self, mut hold: impl FnMut(usize) -> Result<(), Violation>) -> io::Result<Vec<Packet>> {
-        let (mut packets, mut is_frame_arriving) = (Vec::new(), false);
-        loop {
-            while !packets.last().is_some_and(ends_batch)
-                && let Some(packet) = self.buffered_packet()?
-            {
-                packets.push(packet);
-            }
-            if !packets.is_empty() {
-                return Ok(packets);
-            }
-            if std::mem::take(&mut is_frame_arriving) || self.buffer.len() > CHUNK {
-                hold(self.buffer.len()).map_err(|violation| io::Error::new(io::ErrorKind::InvalidData, violation))?;
-            }
-            match self.fill() {
-                Ok(false) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(true) => is_frame_arriving = self.frames.as_ref().is_some_and(frames::Decoder::is_within_frame),
-                Err(error) if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Frees the memory that a large packet has left in the buffer.
-    pub fn shrink(&mut self) {
-        self.buffer = BytesMut::from(&self.buffer[..]);
-    }
-
-    /// Returns bytes that were read beyond the end of a snapshot to the front of the buffer.
-    pub fn put_back(&mut self, bytes: &[u8]) {
-        let rest = std::mem::replace(&mut self.buffer, bytes.into());
-        self.buffer.extend_from_slice(&rest);
-    }
-}
-
-/// Whether files must change before the next packet is read. A snapshot follows a SNAP packet without a length.
-pub(super) fn ends_batch(packet: &Packet) -> bool {
-    matches!(packet.kind, kind::TRUNC | kind::SNAP)
-}
-
-/// Reads the raw bytes after the last decoded packet, such as a snapshot.
-impl Read for PacketReader {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.buffer.is_empty() && self.frames.is_none() {
-            return self.socket.read(out);
-        }
-        while self.buffer.is_empty() && self.fill()? {}
-        let count = out.len().min(self.buffer.len());
-        out[..count].copy_from_slice(&self.buffer.split_to(count));
-        Ok(count)
     }
 }
 
@@ -254,8 +119,8 @@ struct Queue {
 }
 
 impl Queue {
-    fn push(&mut self, item: Item) -> bool {
-        self.items.push_back(item);
+    /// Returns false if another caller is about to flush.
+    fn claim_flush(&mut self) -> bool {
         !std::mem::replace(&mut self.is_flush_due, true)
     }
 
@@ -302,11 +167,11 @@ impl Shared {
         locked(&self.queue)
     }
 
-    /// Adds a packet to the backlog.
-    fn enqueued(&self, queue: &mut Queue, packet: &Bytes) {
-        queue.packets += 1;
-        queue.bytes += packet.len();
-        self.all.packets.fetch_add(1, Ordering::Relaxed);
+    /// Adds packets to the backlog.
+    fn enqueued(&self, queue: &mut Queue, packets: usize, bytes: usize) {
+        queue.packets += packets;
+        queue.bytes += bytes;
+        self.all.packets.fetch_add(packets, Ordering::Relaxed);
     }
 
     /// Subtracts packets that were sent or dropped from the backlog.
@@ -324,6 +189,12 @@ impl Shared {
         self.dequeued(queue, queue.packets, queue.bytes);
         let _ = self.socket.shutdown(Shutdown::Both);
         self.handed_over.notify_one();
+    }
+}
+
+impl AsFd for Link {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.shared.socket.as_fd()
     }
 }
 
@@ -367,34 +238,50 @@ impl Link {
     pub(super) fn read(&self, hold: impl FnMut(usize) -> Result<(), Violation>) -> io::Result<Vec<Packet>> {
         let mut reader = self.reader();
         let packets = reader.read_batch(hold)?;
-        self.shared.is_framed.store(reader.frames.is_some(), Ordering::Relaxed);
+        self.shared.is_framed.store(reader.is_framed(), Ordering::Relaxed);
         drop(reader);
-        let traffic = &mut self.shared.lock().traffic;
-        traffic.received += packets.len() as u64;
-        traffic.requests += packets.iter().filter(|packet| packet.kind == kind::REQUEST).count() as u64;
+        self.count_received(&packets);
         Ok(packets)
     }
 
-    /// Queues a packet. Returns whether the caller must call [`Link::flush`]; otherwise a flush is due already.
-    pub fn send(&self, packet: Bytes) -> bool {
+    /// The same without blocking. Also returns [`PacketReader::is_drained`].
+    pub(super) fn try_read(&self) -> io::Result<(Vec<Packet>, bool)> {
+        let mut reader = self.reader();
+        let packets = reader.try_read_batch()?;
+        self.count_received(&packets);
+        Ok((packets, reader.is_drained()))
+    }
+
+    fn count_received(&self, packets: &[Packet]) {
+        let traffic = &mut self.shared.lock().traffic;
+        traffic.received += packets.len() as u64;
+        traffic.requests += packets.iter().filter(|packet| packet.kind == kind::REQUEST).count() as u64;
+    }
+
+    /// Queues packets. Returns whether the caller must call [`Link::flush`]; otherwise a flush is due already.
+    pub fn send(&self, packets: impl IntoIterator<Item = Bytes>) -> bool {
         let is_framed = self.shared.is_framed.load(Ordering::Relaxed);
-        let (packet, needs_frame) = match packet.first_chunk().map(|kind| i32::from_be_bytes(*kind)) {
-            Some(kind::FOLLOWERINFO | kind::OBSERVERINFO) => (frames::seal_greeting(packet), false),
-            Some(kind::LEADERINFO) if is_framed => (frames::seal_greeting(packet), false),
-            _ => (packet, is_framed),
-        };
-        let mut queue = self.shared.lock();
+        let (mut queue, mut count, mut bytes) = (self.shared.lock(), 0, 0);
         if queue.closed {
             return false;
         }
-        self.shared.enqueued(&mut queue, &packet);
-        queue.traffic.queued += 1;
-        if let Some(zxid) = packet.get(4..).and_then(<[u8]>::first_chunk).map(|zxid| i64::from_be_bytes(*zxid))
-            && zxid > 0
-        {
-            queue.traffic.last_zxid = zxid;
+        for packet in packets {
+            let (packet, needs_frame) = match packet.first_chunk().map(|kind| i32::from_be_bytes(*kind)) {
+                Some(kind::FOLLOWERINFO | kind::OBSERVERINFO) => (frames::seal_greeting(packet), false),
+                Some(kind::LEADERINFO) if is_framed => (frames::seal_greeting(packet), false),
+                _ => (packet, is_framed),
+            };
+            if let Some(zxid) = packet.get(4..).and_then(<[u8]>::first_chunk).map(|zxid| i64::from_be_bytes(*zxid))
+                && zxid > 0
+            {
+                queue.traffic.last_zxid = zxid;
+            }
+            (count, bytes) = (count + 1, bytes + packet.len());
+            queue.items.push_back(Item::Packet { bytes: packet, needs_frame });
         }
-        queue.push(Item::Packet { bytes: packet, needs_frame })
+        self.shared.enqueued(&mut queue, count, bytes);
+        queue.traffic.queued += count as u64;
+        queue.claim_flush()
     }
 
     /// The traffic counters, the number of unsent packets, and their bytes.
@@ -411,7 +298,11 @@ impl Link {
     /// Queues a transfer for the sending thread. Returns the same as [`Link::send`].
     pub fn transfer(&self, what: Transfer) -> bool {
         let mut queue = self.shared.lock();
-        !queue.closed && queue.push(Item::Transfer(Box::new(what)))
+        if queue.closed {
+            return false;
+        }
+        queue.items.push_back(Item::Transfer(Box::new(what)));
+        queue.claim_flush()
     }
 
     /// Writes as much as the socket accepts without blocking. The queue limits apply only to the remainder, because one
@@ -445,7 +336,7 @@ impl Link {
             shared.dequeued(&mut queue, count, bytes);
             if !unsent.is_empty() {
                 for bytes in unsent.into_iter().rev() {
-                    shared.enqueued(&mut queue, &bytes);
+                    shared.enqueued(&mut queue, 1, bytes.len());
                     queue.items.push_front(Item::Packet { bytes, needs_frame: false });
                 }
                 break;
@@ -549,23 +440,24 @@ impl Shared {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::wire::proto::Zxid;
     use crate::wire::proto::acl::Id;
+    use std::io::Read;
     use std::net::TcpListener;
 
     const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
     /// Both ends of a connection. The first has a small send buffer.
-    fn sockets() -> (TcpStream, TcpStream) {
+    pub fn sockets() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         socket2::SockRef::from(&near).set_send_buffer_size(8 << 10).unwrap();
         (near, listener.accept().unwrap().0)
     }
 
-    fn link_on(socket: TcpStream, all: Arc<Backlog>) -> Link {
+    pub fn link_on(socket: TcpStream, all: Arc<Backlog>) -> Link {
         Link::new(1, PEER, socket.try_clone().unwrap(), PacketReader::new(socket, 0), all)
     }
 
@@ -599,17 +491,17 @@ mod tests {
         let (near, far) = sockets();
         let link = link_on(near, Arc::default());
         let thread = run(&link);
-        link.send(packet(0, 10).encode());
+        link.send([packet(0, 10).encode()]);
         link.transfer(Transfer::Snapshot);
         // This exceeds the send buffer, so the sending thread must write the rest.
-        (2..100).for_each(|number| _ = link.send(packet(number, 10_000).encode()));
+        (2..100).for_each(|number| _ = link.send([packet(number, 10_000).encode()]));
         link.flush();
         let mut arriving = arriving(far);
         for number in 0..100 {
             assert_eq!(arriving.next(), Some(number));
         }
         for number in 100..200 {
-            link.send(packet(number, 10).encode());
+            link.send([packet(number, 10).encode()]);
             link.flush();
             assert_eq!(arriving.next(), Some(number));
         }
@@ -624,11 +516,11 @@ mod tests {
             let (link, info) = (link_on(near, Arc::default()), Packet::bare(kind::FOLLOWERINFO, Zxid(0)).encode());
             far.write_all(&if is_framed { frames::seal_greeting(info) } else { info }).unwrap();
             link.read(|_| Ok(())).unwrap();
-            link.send(Packet::bare(kind::LEADERINFO, Zxid(7)).encode());
+            link.send([Packet::bare(kind::LEADERINFO, Zxid(7)).encode()]);
             // The socket accepts only a part of this packet.
-            link.send(packet(8, 1 << 20).encode());
+            link.send([packet(8, 1 << 20).encode()]);
             link.transfer(Transfer::Snapshot);
-            link.send(packet(9, 10).encode());
+            link.send([packet(9, 10).encode()]);
             link.flush();
             let thread = run(&link);
             assert_eq!(Vec::from_iter(arriving(far.try_clone().unwrap()).take(4)), [7, 8, 1, 9]);
@@ -664,7 +556,7 @@ mod tests {
         let large = packet(0, 1 << 20).encode();
         let mut most = 0;
         for _ in 0..QUEUE_MAX / large.len() + 20 {
-            link.send(large.clone());
+            link.send([large.clone()]);
             link.flush();
             most = most.max(link.traffic().2);
         }
@@ -690,8 +582,8 @@ mod tests {
         all.packets.fetch_add(PACKETS_MAX, Ordering::Relaxed);
         let (large, mut sent) = (packet(0, 100_000).encode(), 0);
         while !slow.is_closed() {
-            slow.send(large.clone());
-            good.send(packet(0, 10).encode());
+            slow.send([large.clone()]);
+            good.send([packet(0, 10).encode()]);
             slow.flush();
             good.flush();
             sent += 1;
@@ -713,7 +605,7 @@ mod tests {
         all.links.fetch_add(1000, Ordering::Relaxed);
         let large = packet(0, 1 << 20).encode();
         for _ in 0..200 {
-            links.iter().for_each(|(link, _)| _ = link.send(large.clone()));
+            links.iter().for_each(|(link, _)| _ = link.send([large.clone()]));
         }
         links.iter().for_each(|(link, _)| link.flush());
         assert!(links.iter().all(|(link, _)| !link.is_closed()));
@@ -729,7 +621,7 @@ mod tests {
             let link = link.clone();
             std::thread::spawn(move || {
                 for number in 0..5_000 {
-                    if link.send(packet(number * 2 + sender, 50).encode()) {
+                    if link.send([packet(number * 2 + sender, 50).encode()]) {
                         link.flush();
                     }
                 }

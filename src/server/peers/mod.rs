@@ -11,13 +11,16 @@ mod handshakes;
 mod leader;
 mod learner;
 mod link;
+mod loan;
 mod packet_budget;
+mod packet_reader;
 mod ports;
 
 pub(super) use election::Election;
 pub(super) use leader::Listener;
 pub(super) use learner::dial;
 pub(super) use link::Link;
+pub(super) use loan::{Loan, LoanGuard};
 pub(super) use ports::endpoints;
 
 use super::ServerError;
@@ -45,6 +48,10 @@ pub(super) trait Host: Send + Sync {
     fn opened(&self, link: &Link);
     /// Packets have arrived. Returns when the link may be read again. If `is_stall`, timeouts are suspended until then.
     fn received(&self, link: LinkId, packets: Vec<Packet>, is_stall: bool);
+    /// Offers the reading of a busy link. Dropping the loan refuses it.
+    fn borrow(&self, loan: Loan);
+    /// The link's thread has it back. Returns like [`Host::received`].
+    fn loan_ended(&self, is_stall: bool);
     /// A quorum connection has ended, or could not be established.
     fn closed(&self, link: LinkId, reason: Disconnect);
     /// For metrics: closing the socket to the leader took this long.

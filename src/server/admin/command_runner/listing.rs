@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_writer_gets_the_lock_while_a_listing_runs() {
-        let tree_lock = TreeLock::new(Tree::new(OwnerRules::default(), false));
+        let tree_lock = TreeLock::new(Tree::new(OwnerRules::default(), false), 1);
         let written = crate::wire::proto::Zxid(7);
         let mut seen = false;
         std::thread::scope(|scope| {

@@ -29,6 +29,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::runtime::LocalOptions;
@@ -50,6 +51,8 @@ const NEWLY_HEAVY_MAX: usize = 16;
 /// client that does not read, outside the reactor's limits. Bytes in flight do not count, so this does not limit
 /// throughput.
 const KERNEL_UNSENT_MAX: u32 = 128 << 10;
+/// How often a batch of writes is put off because the core is locked. Then the thread waits, so that they cannot starve.
+const DEFERRALS_MAX: usize = 4;
 /// The pause between retries while the requests of a disconnected client wait for a pool.
 const LEFTOVER_PAUSE: Duration = Duration::from_millis(10);
 
@@ -213,6 +216,7 @@ pub fn run(
     runtime.block_on(async move {
         spawn_local(event_loop.clone().sweep());
         spawn_local(event_loop.clone().submit_pending());
+        spawn_local(event_loop.clone().watch_links());
         if let Some(listeners) = listeners {
             spawn_local(event_loop.clone().listen(listeners));
         }
@@ -394,8 +398,34 @@ impl EventLoop {
     async fn submit_pending(self: Rc<Self>) {
         loop {
             self.submissions_pending.notified().await;
+            self.serve_while_core_is_locked().await;
             self.sockets().submit();
         }
+    }
+
+    /// Lets the connections run while another thread has the core, for as long as they have work.
+    async fn serve_while_core_is_locked(&self) {
+        for _ in 0..DEFERRALS_MAX {
+            if !self.shared.driver.is_core_locked() {
+                return;
+            }
+            let before = self.sockets().reactor.work_done();
+            tokio::task::yield_now().await;
+            if self.sockets().reactor.work_done() == before {
+                return;
+            }
+        }
+    }
+
+    /// Wakes [`EventLoop::submit_pending`] when a borrowed quorum link is readable.
+    async fn watch_links(self: Rc<Self>) {
+        poll_fn(|context| {
+            if self.sockets().feeder.poll_links(context) {
+                self.submissions_pending.notify_one();
+            }
+            Poll::Pending
+        })
+        .await
     }
 
     async fn serve(

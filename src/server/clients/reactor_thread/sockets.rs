@@ -2,8 +2,8 @@
 //! then writes its output. Nothing here is asynchronous or decides the content of a reply; the parent module schedules
 //! the steps.
 
-use crate::reactor::{Connection, Number, Reactor, Turn};
-use crate::server::driver::Driver;
+use crate::reactor::{Connection, ITERATION_WORK, Number, Reactor, Turn};
+use crate::server::driver::{Driver, Feeder};
 use crate::server::tls::TlsSession;
 use crate::telemetry::metrics;
 use hashbrown::HashMap;
@@ -70,6 +70,9 @@ pub enum Leftover {
 pub struct Sockets {
     id: usize,
     driver: Arc<Driver>,
+    pub feeder: Feeder,
+    /// The reactor's work when all borrowed links were last read.
+    links_read_at: usize,
     pub reactor: Reactor,
     slots: HashMap<Number, Slot>,
     /// The reactor's outputs that have not been carried out yet.
@@ -83,7 +86,17 @@ impl Sockets {
     /// `id` is the index of the reactor's mailbox.
     pub fn new(id: usize, driver: Arc<Driver>, reactor: Reactor) -> Self {
         let buffer = vec![0; READ_MAX].into_boxed_slice();
-        Sockets { id, driver, reactor, slots: HashMap::new(), effects: Turn::default(), last_sender: (0, 0), buffer }
+        Sockets {
+            id,
+            feeder: Feeder::new(driver.clone()),
+            links_read_at: 0,
+            driver,
+            reactor,
+            slots: HashMap::new(),
+            effects: Turn::default(),
+            last_sender: (0, 0),
+            buffer,
+        }
     }
 
     /// Adds the socket of a connection that the reactor has opened.
@@ -101,10 +114,20 @@ impl Sockets {
         {
             audit.write(std::mem::take(&mut self.effects.audited));
         }
-        if self.effects.submissions.len() >= SUBMISSIONS_MAX {
-            self.driver.submit(self.reactor.generation(), &mut self.effects.submissions, false);
+        if self.are_links_overdue() || self.effects.submissions.len() >= SUBMISSIONS_MAX {
+            self.feeder.feed(self.reactor.generation(), &mut self.effects.submissions, false);
         }
         self.flush_and_close();
+    }
+
+    /// Peers wait for no more than [`ITERATION_WORK`], however many clients are ready.
+    fn are_links_overdue(&mut self) -> bool {
+        let work_done = self.reactor.work_done();
+        if work_done.wrapping_sub(self.links_read_at) < ITERATION_WORK {
+            return false;
+        }
+        self.links_read_at = work_done;
+        self.feeder.assume_readable()
     }
 
     /// The part of a step that holds the tree's read lock.
@@ -113,7 +136,7 @@ impl Sockets {
         let mailbox = &driver.mailboxes[self.id];
         let load = driver.outstanding();
         driver.update(reactor);
-        let (began_us, waited_us) = driver.tree.read_waited(|tree| {
+        let (began_us, waited_us) = driver.tree.read_waited(Some(self.id), |tree| {
             let began_us = driver.clock.now_us();
             let now_ms = began_us / 1_000;
             reactor.set_pause_changes(driver.pause_changes(), effects);
@@ -181,12 +204,10 @@ impl Sockets {
         self.flush_and_close();
     }
 
-    /// Submits the collected requests. For a sole client, this thread also writes the log.
+    /// Submits the collected requests and the packets of peers. For a sole client, this thread also writes the log.
     pub fn submit(&mut self) {
-        if !self.effects.submissions.is_empty() {
-            let is_sole_client = self.driver.clock.now_ms() - self.last_sender.1 >= SOLE_CLIENT_MS;
-            self.driver.submit(self.reactor.generation(), &mut self.effects.submissions, is_sole_client);
-        }
+        let is_sole_client = self.driver.clock.now_ms() - self.last_sender.1 >= SOLE_CLIENT_MS;
+        self.feeder.feed(self.reactor.generation(), &mut self.effects.submissions, is_sole_client);
     }
 
     /// Writes as much output as the socket accepts.

@@ -25,6 +25,10 @@ impl Host for Votes {
 
     fn received(&self, _: LinkId, _: Vec<Packet>, _: bool) {}
 
+    fn borrow(&self, _: crate::server::peers::Loan) {}
+
+    fn loan_ended(&self, _: bool) {}
+
     fn closed(&self, _: LinkId, _: Disconnect) {}
 
     fn record_closing(&self, _: Duration) {}
