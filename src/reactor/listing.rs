@@ -3,7 +3,7 @@
 //! entry is never served.
 
 use crate::state::tree::{Node, NodeId, Tree};
-use crate::wire::jute::{put_length, put_text};
+use crate::wire::jute::{put_bytes, put_length};
 use hashbrown::HashMap;
 
 /// Shorter lists are not cached, because encoding them is as fast as a lookup.
@@ -64,7 +64,7 @@ fn put_children(tree: &Tree, node: &Node, out: &mut Vec<u8>) {
     let children = node.children();
     out.reserve(children.len() * 16);
     put_length(out, children.len());
-    children.iter().for_each(|id| put_text(out, tree.node(*id).name()));
+    children.iter().for_each(|id| put_bytes(out, tree.node(*id).name_bytes()));
 }
 
 #[cfg(test)]

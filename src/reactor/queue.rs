@@ -43,7 +43,7 @@ fn reply_bytes(tree: &Tree, dialect: Dialect, op: OpCode, body: &[u8], identitie
         OpCode::GET_DATA => node().map_or(0, |node| node.data_len()),
         OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => match node().map_or(&[][..], |node| node.children()) {
             children if children.len() > ESTIMATED_MAX => ANY_SIZE,
-            children => children.iter().map(|child| 4 + tree.node(*child).name().len()).sum(),
+            children => children.iter().map(|child| 4 + tree.node(*child).name_bytes().len()).sum(),
         },
         OpCode::GET_ACL => match node().and_then(|node| tree.acl(node.acl())).map_or(&[][..], |list| list) {
             list if list.len() > ESTIMATED_MAX => ANY_SIZE,

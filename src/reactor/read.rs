@@ -322,7 +322,7 @@ impl<'a> Read<'_, 'a> {
         if self.reply_max < usize::MAX {
             node.children().iter().try_fold(0, |bytes, child| {
                 self.visit(1);
-                let bytes = bytes + 4 + self.tree.node(*child).name().len();
+                let bytes = bytes + 4 + self.tree.node(*child).name_bytes().len();
                 self.part_fits(bytes).map(|()| bytes)
             })?;
         }

@@ -185,8 +185,8 @@ mod tests {
     fn a_root_whose_counter_has_stopped_is_no_sign_of_another_history() {
         for (cversion, is_foreign) in [(7, true), (i32::MAX, false)] {
             let mut later = Tree::new(Default::default(), false);
-            later.restore_owned("", None, -1, StatPersisted { cversion, pzxid: 9, ..Default::default() }).unwrap();
-            later.restore_owned("/new", None, -1, StatPersisted { czxid: 8, ..Default::default() }).unwrap();
+            later.restore_node("", None, -1, StatPersisted { cversion, pzxid: 9, ..Default::default() }).unwrap();
+            later.restore_node("/new", None, -1, StatPersisted { czxid: 8, ..Default::default() }).unwrap();
             let known = Committed { zxid: 5, creations: cversion, ..Committed::default() };
             assert_eq!(contradicts(&known, &later), is_foreign);
         }

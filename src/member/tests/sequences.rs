@@ -9,7 +9,7 @@ const SEQUENTIAL: i32 = 2;
 fn with_left(left: i32) -> Setup {
     Setup::standalone().with(|setup| {
         for (path, cversion) in [("", 1), ("/q", i32::MAX - left)] {
-            setup.tree.restore_owned(path, None, -1, StatPersisted { cversion, ..Default::default() }).unwrap();
+            setup.tree.restore_node(path, None, -1, StatPersisted { cversion, ..Default::default() }).unwrap();
         }
         setup.tree.restore_snapshot_done(Zxid::ZERO);
     })

@@ -29,7 +29,7 @@ pub(in crate::reactor) fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], mut 
             _ => {
                 nodes_max = nodes_max.checked_sub(node.children().len())?;
                 for child in node.children().iter().map(|id| tree.node(*id)) {
-                    bytes += 4 + child.name().len();
+                    bytes += 4 + child.name_bytes().len();
                     bytes += if part.op == OpCode::LIST_WITH_DATA { STAT_BYTES + 4 + child.data_len() } else { 0 };
                 }
             }

@@ -114,7 +114,7 @@ impl Reply<'_, '_> {
                 // The filter too reveals a part of the child's stat.
                 read.permit(child, acl::READ)?;
                 if request.ephemeral.is_none_or(|wanted| wanted == matches!(tree.owner(child), Owner::Session(_))) {
-                    bytes += 4 + child.name().len() + usize::from(request.with_stats) * STAT_BYTES;
+                    bytes += 4 + child.name_bytes().len() + usize::from(request.with_stats) * STAT_BYTES;
                     bytes += usize::from(request.with_data) * (4 + child.data_len());
                     self.may_add(bytes)?;
                     children.push(child);
@@ -156,7 +156,7 @@ impl Reply<'_, '_> {
                 if count == request.nodes_max {
                     break 'list;
                 }
-                let length = top.len() + below.len() + 1 + child.name().len();
+                let length = top.len() + below.len() + 1 + child.name_bytes().len();
                 read.visit(1);
                 self.recursive_nodes += 1;
                 self.recursive_bytes += 4 + length;
@@ -172,7 +172,7 @@ impl Reply<'_, '_> {
                 let below_at = self.out.len();
                 self.out.extend_from_within(below.clone());
                 self.out.push(b'/');
-                self.out.extend_from_slice(child.name().as_bytes());
+                self.out.extend_from_slice(child.name_bytes());
                 count += 1;
                 if !child.children().is_empty() {
                     parents.push_back((child, below_at..self.out.len()));

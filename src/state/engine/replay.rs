@@ -6,7 +6,7 @@ mod divergence;
 mod tests;
 
 use crate::disk::{NodeRefused, Restore, SnapshotNode};
-use crate::state::tree::Tree;
+use crate::state::tree::{Content, Tree};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::StatPersisted;
@@ -67,7 +67,7 @@ impl Replay {
     pub(crate) fn add_node(
         &mut self,
         path: &str,
-        data: Option<Box<[u8]>>,
+        content: Content,
         acl_key: i64,
         stat: StatPersisted,
     ) -> Result<(), NodeRefused> {
@@ -76,7 +76,7 @@ impl Replay {
         if path != crate::wire::proto::path::CONFIG {
             self.fuzzy_until = self.fuzzy_until.max(Zxid(stat.mzxid.max(stat.pzxid)));
         }
-        self.tree.restore_owned(path, data, acl_key, stat).map_err(|error| NodeRefused(error.to_string()))
+        self.tree.restore_owned(path, content, acl_key, stat).map_err(|error| NodeRefused(error.to_string()))
     }
 
     fn compare(&mut self, zxid: Zxid, digest: u64) {
@@ -105,7 +105,7 @@ impl Restore for Replay {
     }
 
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
-        self.add_node(node.path, node.data.map(Into::into), node.acl_key, node.stat)
+        self.add_node(node.path, Content::at(node.path, node.data), node.acl_key, node.stat)
     }
 
     fn nodes_begin(&mut self) {

@@ -4,7 +4,7 @@
 
 use super::node::NodeId;
 use super::quota::{Usage, counted};
-use super::{AclId, Audience, Change, ChangeKind, Quota, Tree, digest};
+use super::{AclId, Audience, Change, ChangeKind, Content, Quota, Tree, digest};
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
 use crate::wire::proto::records::{Stat, StatPersisted};
@@ -175,7 +175,7 @@ impl Tree {
             ephemeral_owner,
             ..StatPersisted::default()
         };
-        let id = self.insert(parent, full, name, txn.data.map(Into::into), acl, stat);
+        let id = self.insert(parent, full, Content::new(name, txn.data), acl, stat);
         // The reply shows the node as created, before quota accounting can overwrite its data.
         let client_stat = self.stat(self.node(id));
         self.watch_quota_node(full, true);
@@ -305,11 +305,7 @@ impl Tree {
     ) {
         let node = self.pages.get_mut(id);
         let before = node.data_len() as u64;
-        match (&mut node.data, data) {
-            // The common case, a value of the same size, needs no allocation.
-            (Some(old), Some(new)) if old.len() == new.len() => old.copy_from_slice(new),
-            (old, new) => *old = new.map(Into::into),
-        }
+        node.content.set_data(data);
         touch(&mut node.stat);
         // The root is both "" and "/". Its digest uses the empty path.
         let new = digest::of(if id == NodeId::ROOT { "" } else { full }, data, &node.stat);

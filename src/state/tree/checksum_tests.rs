@@ -86,3 +86,14 @@ fn a_wrong_link_to_an_acl_or_a_parent_is_a_fault() {
         assert!(tree.fault().is_some());
     }
 }
+
+#[test]
+fn any_flipped_bit_of_a_packed_leaf_is_a_fault() {
+    for bit in 0..8 * (1 + "é".len() + "count=5".len()) {
+        let mut tree = sample(true);
+        let id = tree.find("/a/é").unwrap();
+        tree.pages.get_mut(id).content.packed_mut().unwrap()[bit / 8] ^= 1 << (bit % 8);
+        verify(&tree, usize::MAX);
+        assert!(tree.fault().is_some(), "bit {bit}");
+    }
+}

@@ -62,7 +62,7 @@ impl Index {
 
     /// Ends the deferral. Fails with a node that has the parent and the name of another.
     pub(super) fn catch_up(&mut self, pages: &Pages) -> Result<(), NodeId> {
-        let key = |entry: &Entry| (pages.get(entry.id).parent, pages.get(entry.id).name());
+        let key = |entry: &Entry| (pages.get(entry.id).parent, pages.get(entry.id).name_bytes());
         for (part, entries) in self.parts.iter_mut().zip(self.deferred.take().unwrap_or_default()) {
             part.reserve(entries.len(), Entry::spread);
             for entry in entries {
@@ -83,8 +83,12 @@ impl Index {
     }
 }
 
+/// The last part gets twice as many entries as the first. Equal parts would all double at the same number of nodes, and
+/// then all be half empty.
 fn part(hash: u32) -> usize {
-    (hash >> 24) as usize
+    // x (4 - x) / 3 maps the interval from 0 to 1 onto itself, with a slope that falls from 4/3 to 2/3.
+    let x = u64::from(hash >> 16);
+    ((x * ((4 << 16) - x) / 3 * PARTS as u64) >> 32) as usize
 }
 
 /// hashbrown takes its tag from the top bits and the bucket from the low bits, so spread the 32 bits over all 64.
@@ -95,7 +99,7 @@ fn spread(hash: u32) -> u64 {
 fn is_path(pages: &Pages, id: NodeId, path: &str) -> bool {
     let (mut node, mut rest) = (pages.get(id), path.as_bytes());
     while node.parent != NodeId::NONE {
-        let name = node.name.as_bytes();
+        let name = node.name_bytes();
         match rest.strip_suffix(name).and_then(|head| head.strip_suffix(b"/")) {
             Some(head) => rest = head,
             None => return false,
@@ -103,4 +107,17 @@ fn is_path(pages: &Pages, id: NodeId, path: &str) -> bool {
         node = pages.get(node.parent);
     }
     rest.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shares_of_the_parts_span_one_doubling() {
+        let mut shares = [0; PARTS];
+        (0..=0xffff).for_each(|high| shares[part(high << 16)] += 1);
+        assert!(shares.iter().all(|share| (190..=385).contains(share)));
+        assert!(shares[0] < 195 && shares[PARTS - 1] > 380);
+    }
 }

@@ -7,6 +7,7 @@
 mod acl;
 mod apply;
 mod change;
+mod content;
 pub mod digest;
 mod fingerprint;
 mod history;
@@ -23,6 +24,7 @@ pub use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
 pub use acl::{AclId, AclList};
 pub use apply::Outcome;
 pub use change::{Audience, Change, ChangeKind};
+pub(crate) use content::Content;
 pub(crate) use fingerprint::Fingerprint;
 pub(crate) use node::client_stat;
 pub use node::{Node, NodeId, Owner, OwnerRules};
@@ -40,7 +42,6 @@ use crate::security::auth::IndexedAcl;
 use crate::wire::proto::records::{Stat, StatPersisted};
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{Zxid, path};
-use compact_str::CompactString;
 use hashbrown::{HashMap, HashSet};
 use index::Index;
 use node::Pages;
@@ -84,7 +85,7 @@ impl Tree {
     /// An empty tree: the root and the system nodes.
     pub fn new(rules: OwnerRules, digest_enabled: bool) -> Self {
         let mut tree = Tree::bare(rules, digest_enabled);
-        tree.insert_root(StatPersisted::default(), AclId::OPEN, Some(&[]));
+        tree.insert_root(StatPersisted::default(), AclId::OPEN, Content::new("", Some(&[])));
         for (path, data) in [(path::ZOOKEEPER, &[][..]), (path::QUOTA, &[]), (path::CONFIG, &[])] {
             tree.insert_system(path, data);
         }
@@ -129,7 +130,7 @@ impl Tree {
             _ => (AclId::OPEN, 0),
         };
         let stat = StatPersisted { aversion, ..StatPersisted::default() };
-        self.insert(parent, path, name, Some(data.into()), acl, stat);
+        self.insert(parent, path, Content::new(name, Some(data)), acl, stat);
     }
 
     /// Adds the nodes that every server has and a snapshot of an old release may lack.
@@ -301,7 +302,7 @@ impl Tree {
 
     /// All nodes below `id`, itself not counted.
     pub fn descendant_count(&self, id: NodeId) -> usize {
-        self.node(id).children.as_ref().map_or(0, |children| children.descendants)
+        self.node(id).content.children().map_or(0, |children| children.descendants)
     }
 
     /// The ACL with this id, or `None` for [`AclId::OPEN`]. An unresolved ACL grants no permission.
@@ -441,17 +442,8 @@ impl Tree {
         }
     }
 
-    fn insert_root(&mut self, stat: StatPersisted, acl: AclId, data: Option<&[u8]>) {
-        let node = Node {
-            stat,
-            name: CompactString::default(),
-            data: data.map(Into::into),
-            children: None,
-            parent: NodeId::NONE,
-            slot: 0,
-            acl,
-            checksum: digest::of("", data, &stat) ^ acl.0,
-        };
+    fn insert_root(&mut self, stat: StatPersisted, acl: AclId, content: Content) {
+        let node = Node::new("", content, stat, acl, NodeId::NONE, 0);
         self.sum_node("", 0, node.digest());
         self.sum_acl("", AclId::OPEN, acl);
         self.data_size += node.data_len() as u64;
@@ -462,27 +454,18 @@ impl Tree {
     }
 
     /// Adds a node that does not exist yet. The caller has already added the reference to its ACL.
-    fn insert(
-        &mut self,
-        parent: NodeId,
-        path: &str,
-        name: &str,
-        data: Option<Box<[u8]>>,
-        acl: AclId,
-        stat: StatPersisted,
-    ) -> NodeId {
-        let siblings = &self.pages.get_mut(parent).children.get_or_insert_default().ids;
+    fn insert(&mut self, parent: NodeId, path: &str, content: Content, acl: AclId, stat: StatPersisted) -> NodeId {
+        let siblings = self.node(parent).children();
         let slot = u32::try_from(siblings.len()).expect("a node has fewer than 2^32 children");
-        let checksum = digest::of(path, data.as_deref(), &stat) ^ acl.0;
-        let node = Node { stat, name: CompactString::new(name), data, children: None, parent, slot, acl, checksum };
+        let node = Node::new(path, content, stat, acl, parent, slot);
         self.sum_node(path, 0, node.digest());
         self.sum_acl(path, AclId::OPEN, acl);
-        self.non_ascii_names += usize::from(!name.is_ascii());
+        self.non_ascii_names += usize::from(!node.name_bytes().is_ascii());
         let usage = quota::Usage::by(&node);
         self.data_size += (path.len() + node.data_len()) as u64;
         let id = self.pages.insert(node);
         self.quotas.grown(&self.pages, parent, usage);
-        self.pages.get_mut(parent).children.as_mut().expect("made above").ids.push(id);
+        self.pages.get_mut(parent).content.children_mut().ids.push(id);
         self.pages.count_descendant(parent, 1);
         self.index.insert(self.index.hash(path), id);
         self.track_sequence(id, stat.cversion);
@@ -516,7 +499,7 @@ impl Tree {
         self.sum_acl(path, self.node(id).acl, AclId::OPEN);
         let node = self.pages.get(id);
         assert!(node.children().is_empty(), "removing {path:?} would orphan {} children", node.children().len());
-        self.non_ascii_names -= usize::from(!node.name.is_ascii());
+        self.non_ascii_names -= usize::from(!node.name_bytes().is_ascii());
         let (parent, slot, owner, acl) = (node.parent, node.slot, node.stat.ephemeral_owner, node.acl);
         self.data_size -= (path.len() + node.data_len()) as u64;
         if sequences::is_ending(node.stat.cversion) {
@@ -539,12 +522,12 @@ impl Tree {
         self.acls.drop_node(acl);
         self.pages.count_descendant(parent, -1);
         let parent = self.pages.get_mut(parent);
-        let siblings = &mut parent.children.as_mut().expect("a parent has children").ids;
+        let siblings = &mut parent.content.children_mut().ids;
         assert_eq!(siblings[slot as usize], id, "{path:?} is not in slot {slot} of its parent");
         siblings.swap_remove(slot as usize);
         let moved = siblings.get(slot as usize).copied();
         if siblings.is_empty() {
-            parent.children = None;
+            *siblings = Vec::new();
         } else if siblings.capacity() > 64 && siblings.len() < siblings.capacity() / 4 {
             siblings.shrink_to(siblings.len() * 2);
         }

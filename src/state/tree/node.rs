@@ -2,9 +2,10 @@
 //! holder of an id across transactions must compare the czxid as well.
 
 use super::acl::AclId;
+use super::content::Content;
+use super::digest;
 use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, is_ttl};
 use crate::wire::proto::records::{Stat, StatPersisted};
-use compact_str::CompactString;
 
 /// Position of a node in the pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -80,32 +81,32 @@ pub(crate) fn client_stat(stat: &StatPersisted, rules: OwnerRules, data_length: 
 pub struct Node {
     /// The stat, as snapshots store it.
     pub stat: StatPersisted,
-    /// Last component of the path; empty for the root.
-    pub(super) name: CompactString,
-    /// Data; `None` is null, which is not empty.
-    pub(super) data: Option<Box<[u8]>>,
-    // Boxed, so that a leaf needs only one word for it.
-    pub(super) children: Option<Box<Children>>,
+    pub(super) content: Content,
     pub(super) parent: NodeId,
     /// Position in the parent's children.
     pub(super) slot: u32,
     pub(super) acl: AclId,
-    /// [`Node::digest`] XOR the id of the ACL, so that a verification covers that id too.
-    pub(super) checksum: u32,
+    /// [`Node::digest`] XOR [`Node::checksum_mask`].
+    checksum: u32,
 }
 
-/// The fields that only a node with children needs.
-#[derive(Debug, Default)]
-pub(super) struct Children {
-    pub ids: Vec<NodeId>,
-    /// All nodes below, so that getAllChildrenNumber walks nothing.
-    pub descendants: usize,
-}
-
-// A million nodes take over 100 MB, so this struct must not grow unnoticed.
-const _: () = assert!(size_of::<Node>() <= 128);
+// A million nodes take almost 100 MB, so this struct must not grow unnoticed.
+const _: () = assert!(size_of::<Node>() <= 96);
 
 impl Node {
+    pub(super) fn new(
+        path: &str,
+        content: Content,
+        stat: StatPersisted,
+        acl: AclId,
+        parent: NodeId,
+        slot: u32,
+    ) -> Self {
+        let mut node = Node { stat, content, parent, slot, acl, checksum: 0 };
+        node.replace_digest(digest::of(path, node.data(), &stat));
+        node
+    }
+
     /// False for the slot of a deleted node.
     pub(super) fn is_live(&self) -> bool {
         self.parent != NodeId::DELETED
@@ -113,22 +114,27 @@ impl Node {
 
     /// Data; `None` is null.
     pub fn data(&self) -> Option<&[u8]> {
-        self.data.as_deref()
+        self.content.data()
     }
 
     /// Bytes of data.
     pub fn data_len(&self) -> usize {
-        self.data.as_ref().map_or(0, |data| data.len())
+        self.data().map_or(0, <[u8]>::len)
     }
 
     /// Direct children, in no order.
     pub fn children(&self) -> &[NodeId] {
-        self.children.as_ref().map_or(&[], |children| &children.ids)
+        self.content.children().map_or(&[], |children| &children.ids)
     }
 
     /// Last component of the path.
     pub fn name(&self) -> &str {
-        &self.name
+        self.content.name()
+    }
+
+    /// Like [`Node::name`], without the cost of UTF-8 validation.
+    pub(crate) fn name_bytes(&self) -> &[u8] {
+        self.content.name_bytes()
     }
 
     /// The parent; not valid for the root.
@@ -138,12 +144,19 @@ impl Node {
 
     /// CRC-32 of path, data and stat.
     pub(crate) fn digest(&self) -> u32 {
-        self.checksum ^ self.acl.0
+        self.checksum ^ self.checksum_mask()
+    }
+
+    /// What a verification must cover and the digest does not: the id of the ACL, and where the name ends and the data
+    /// begins.
+    fn checksum_mask(&self) -> u32 {
+        self.acl.0 ^ (self.name_bytes().len() as u32).swap_bytes()
     }
 
     /// Returns the previous digest.
     pub(super) fn replace_digest(&mut self, digest: u32) -> u32 {
-        std::mem::replace(&mut self.checksum, digest ^ self.acl.0) ^ self.acl.0
+        let mask = self.checksum_mask();
+        std::mem::replace(&mut self.checksum, digest ^ mask) ^ mask
     }
 
     /// Returns the previous ACL.
@@ -196,9 +209,7 @@ impl Pages {
         let node = self.get_mut(id);
         assert!(node.is_live(), "node {id:?} removed twice");
         node.parent = NodeId::DELETED;
-        node.data = None;
-        node.children = None;
-        node.name = CompactString::default();
+        node.content = Content::vacant();
         self.free.push(id);
         self.live -= 1;
     }
@@ -221,7 +232,7 @@ impl Pages {
     pub(super) fn count_descendant(&mut self, mut id: NodeId, change: isize) {
         while id != NodeId::NONE {
             let node = self.get_mut(id);
-            let children = node.children.as_mut().expect("an ancestor has children");
+            let children = node.content.children_mut();
             children.descendants = children.descendants.wrapping_add_signed(change);
             id = node.parent;
         }

@@ -5,7 +5,7 @@
 use super::acl::AclId;
 use super::digest;
 use super::node::NodeId;
-use super::{Tree, Zxid};
+use super::{Content, Tree, Zxid};
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::owner::is_ttl;
 use crate::wire::proto::path;
@@ -69,14 +69,14 @@ impl Tree {
         acl_key: i64,
         stat: StatPersisted,
     ) -> Result<(), RestoreError> {
-        self.restore_owned(full, data.map(Into::into), acl_key, stat)
+        self.restore_owned(full, Content::at(full, data), acl_key, stat)
     }
 
     /// Like [`Tree::restore_node`], without copying the data.
     pub(crate) fn restore_owned(
         &mut self,
         full: &str,
-        data: Option<Box<[u8]>>,
+        content: Content,
         acl_key: i64,
         stat: StatPersisted,
     ) -> Result<(), RestoreError> {
@@ -84,14 +84,14 @@ impl Tree {
             -1 => AclId::OPEN,
             key => self.restoring.keys.get(&key).copied().unwrap_or(AclId::UNRESOLVED),
         };
-        let Some((parent_path, name)) = path::split(full) else {
+        let Some((parent_path, _)) = path::split(full) else {
             if !full.is_empty() || self.restoring.has_root {
                 return Err(RestoreError::Twice(full.into()));
             }
             self.without_nodes();
             self.restoring.has_root = true;
             self.acls.add_node(acl);
-            self.insert_root(stat, acl, data.as_deref());
+            self.insert_root(stat, acl, content);
             self.restoring.ancestors = vec![(0, NodeId::ROOT)];
             if self.restoring.is_bulk {
                 self.index.defer();
@@ -114,7 +114,7 @@ impl Tree {
             return Err(RestoreError::Twice(full.into()));
         }
         self.acls.add_node(acl);
-        let id = self.insert(parent, full, name, data, acl, stat);
+        let id = self.insert(parent, full, content, acl, stat);
         self.restoring.ancestors.push((full.len(), id));
         Ok(())
     }

@@ -4,7 +4,7 @@
 use super::{AclId, Node, NodeId, Tree, digest, fingerprint};
 
 /// The work for a node without its path and data. The unit of work is one byte of a short checksum.
-const NODE_WORK: usize = size_of::<Node>();
+const NODE_WORK: usize = 128;
 /// The checksum of long data is at least this many times quicker.
 const DATA_BYTES_PER_WORK: usize = 4;
 
@@ -109,7 +109,9 @@ impl Tree {
         match what {
             Flip::Stat => node.stat.ctime ^= 1,
             Flip::Counter => node.stat.cversion ^= 1 << 20,
-            Flip::Data => return node.data.iter_mut().flatten().next().map(|byte| *byte ^= 0x40).is_some(),
+            Flip::Data => {
+                return node.content.data_mut().and_then(<[u8]>::first_mut).map(|byte| *byte ^= 0x40).is_some();
+            }
             Flip::Acl => return self.acls.flip(node.acl),
             Flip::Session => return self.sessions.iter_mut().min().map(|(_, ms)| *ms ^= 1).is_some(),
         }
