@@ -1,0 +1,47 @@
+"""Reads the CPU time and the context switches of processes from /proc."""
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+IDLE_CORES = 0.25
+IDLE_INTERVAL_S = 0.1
+IDLE_WAIT_MAX_S = 10
+
+
+def thread_files(pid: int, name: str) -> Iterator[tuple[str, str]]:
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            yield thread.name, (thread / name).read_text()
+
+
+def stat_seconds(stat: str) -> float:
+    user, system = stat.rpartition(")")[2].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
+def cpu_seconds(pids: list[int]) -> float:
+    return sum(stat_seconds(Path(f"/proc/{pid}/stat").read_text()) for pid in pids)
+
+
+def jit_seconds(pids: list[int]) -> float:
+    return sum(stat_seconds(stat) for pid in pids for _, stat in thread_files(pid, "stat") if "Compiler" in stat)
+
+
+def context_switches(pid: int) -> dict[tuple[str, str], int]:
+    """Returns the counts by thread and kind: "voluntary" or "nonvoluntary"."""
+    return {(thread, line.partition("_")[0]): int(line.split()[1])
+            for thread, status in thread_files(pid, "status") for line in status.splitlines() if "_ctxt_switches" in line}
+
+
+def wait_until_idle(pids: list[int]) -> None:
+    """Keeps a server's snapshot, garbage collection or compilation out of the next server's turn."""
+    for _ in range(round(IDLE_WAIT_MAX_S / IDLE_INTERVAL_S)):
+        before = cpu_seconds(pids)
+        time.sleep(IDLE_INTERVAL_S)
+        if cpu_seconds(pids) - before < IDLE_CORES * IDLE_INTERVAL_S:
+            break
+    # Java does not fsync its snapshots.
+    os.sync()
