@@ -1,6 +1,5 @@
 """A pytest plugin: one JSON line for each test into $KAZOO_REPORT, written as the test ends; tests named in
-$KAZOO_DESELECT (lines 'id<TAB>reason') are not run but reported as skipped, with that reason; and tests named in
-$KAZOO_RACES (the same lines) may be tried three times (pytest-rerunfailures)."""
+$KAZOO_DESELECT (lines 'id<TAB>reason') are not run but reported as skipped, with that reason."""
 import json
 import os
 
@@ -21,26 +20,21 @@ def listed(variable):
 
 
 def pytest_collection_modifyitems(items):
-    reasons, races = listed("KAZOO_DESELECT"), listed("KAZOO_RACES")
+    reasons = listed("KAZOO_DESELECT")
     for item in items:
         if reason := reasons.get(name(item.location)):
             item.add_marker(pytest.mark.skip(reason=reason))
-        if name(item.location) in races:
-            item.add_marker(pytest.mark.flaky(reruns=2))
-            item.add_marker(pytest.mark.timeout(30))
 
 
 def pytest_runtest_logreport(report):
     test = _tests.setdefault(report.nodeid, {"name": name(report.location), "status": "pass", "why": "", "seconds": 0.0})
     test["seconds"] = round(test["seconds"] + report.duration, 2)
-    if report.outcome == "rerun":
-        test["again"] = True
-    elif report.skipped and test["status"] == "pass":
+    if report.skipped and test["status"] == "pass":
         test["status"] = "skip"
         test["why"] = report.longrepr[2].removeprefix("Skipped: ") if isinstance(report.longrepr, tuple) else str(report.longrepr)
     elif report.failed:
         test["status"] = "fail"
         test["why"] = f"[{report.when}] " + (report.longreprtext.strip().splitlines() or [""])[-1][:300]
-    if report.when == "teardown" and not test.pop("again", False):
+    if report.when == "teardown":
         with open(os.environ["KAZOO_REPORT"], "a") as f:
             f.write(json.dumps(_tests.pop(report.nodeid)) + "\n")

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # kazoo's own test suite, as published, on a cluster of one server: `java ... QuorumPeerMain zoo.cfg`, which the suite calls,
 # is the server under test (lib/shim/java). Arguments: modules (default: all). Tests that are left out: deselected.txt. Tests that
-# race with themselves, and may be tried three times: races.txt.
+# race with themselves: thread_order.py.
 . "$(dirname "$0")/../../lib/common.sh"
 begin kazoo 1500
 VENV="$CACHE/kazoo-venv"
 install_kazoo || give_up "kazoo could not be installed"
 [ -n "${SERVER_CMD:-}" ] || resolve zookeeper || give_up "the jars could not be resolved"
-export KAZOO_REPORT="$WORK/report.jsonl" KAZOO_DESELECT="$COMPAT/clients/kazoo/deselected.txt" KAZOO_RACES="$COMPAT/clients/kazoo/races.txt" PYTHONPATH="$COMPAT/clients/kazoo" PATH="$LIB/shim:$PATH" TMPDIR="$WORK"
+export KAZOO_REPORT="$WORK/report.jsonl" KAZOO_DESELECT="$COMPAT/clients/kazoo/deselected.txt" PYTHONPATH="$COMPAT/clients/kazoo" PATH="$LIB/shim:$PATH" TMPDIR="$WORK"
 export ZOOKEEPER_VERSION="$ZK_VERSION" ZOOKEEPER_CLASSPATH=unused ZOOKEEPER_CLUSTER_SIZE=1
 unset KRB5_TEST_ENV ZOOKEEPER_JAAS_AUTH
 TESTS="$("$VENV/bin/python" -c 'import os, kazoo.tests as t; print(os.path.dirname(t.__file__))')"
@@ -15,7 +15,7 @@ TESTS="$("$VENV/bin/python" -c 'import os, kazoo.tests as t; print(os.path.dirna
 cd "$WORK" || exit 1
 for module in "$@"; do
     : >"$KAZOO_REPORT"
-    ZOOKEEPER_PORT_OFFSET="$(free_ports 5)" limited 600 "$VENV/bin/python" -m pytest -p report -p no:cacheprovider -q \
+    ZOOKEEPER_PORT_OFFSET="$(free_ports 5)" limited 600 "$VENV/bin/python" -m pytest -p report -p thread_order -p no:cacheprovider -q \
         -o log_cli=false --timeout 90 --tb=short --pyargs "kazoo.tests.$module" >"$WORK/$module.log" 2>&1
     rc=$?
     ran=0
