@@ -10,9 +10,11 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from kazoo.client import KazooClient
 from kazoo.protocol.connection import ConnectionHandler
 from kazoo.protocol.serialization import SetData
 from kazoo.recipe.lock import Lock, Semaphore
+from kazoo.recipe.queue import LockingQueue
 from kazoo.testing import KazooTestHarness
 
 TIMEOUT_SECONDS = 40
@@ -118,6 +120,51 @@ def expiry_during_acquire(test: KazooTestHarness, hooks: Hooks) -> None:
     hooks.before(test, "expire_session", lambda _: wait_until(listening.is_set))
 
 
+def finish_callbacks(client: KazooClient) -> None:
+    """A notification precedes the reply to any later read, so after one read all callbacks are in the client's queues."""
+    client.exists("/")
+    client.handler.callback_queue.join()
+    client.handler.completion_queue.join()
+
+
+def callbacks_before_assertions(test: KazooTestHarness, hooks: Hooks) -> None:
+    """The test allows the callbacks of a write one second, or no time at all."""
+    for write in ("create", "delete"):
+        hooks.after(test.client, write, lambda *_: finish_callbacks(test.client))
+
+
+def entry_before_timeouts(test: KazooTestHarness, hooks: Hooks) -> None:
+    """The consumers wait 0.1 s for the entry, and the test waits 0.2 s for each consumer."""
+    delivered = threading.Event()
+
+    class Event(threading.Event):
+        def wait(self, timeout: float | None = None) -> bool:
+            wait_until(delivered.is_set)
+            return super().wait(TIMEOUT_SECONDS if is_test_thread() else timeout)
+
+    hooks.setattr(test.client.handler, "event_object", Event)
+    hooks.after(LockingQueue, "put", lambda *_: finish_callbacks(test.client))
+    hooks.after(LockingQueue, "put", lambda *_: delivered.set())
+
+
+def children_before_quiet_period(test: KazooTestHarness, hooks: Hooks) -> None:
+    """The test must create each of its two children within the watcher's quiet period of 0.5 s."""
+    created: list[str] = []
+    hooks.after(test.client, "create", created.append)
+    hooks.before(test.client.handler, "sleep_func", lambda _: wait_until(lambda: len(created) == 2))
+
+
+def members_before_partitioning(test: KazooTestHarness, hooks: Hooks) -> None:
+    """The members must join within 0.2 s of each other, and must notice a change within 0.1 s."""
+    joined = threading.Event()
+    wait, wait_for_acquire = "_KazooPartitionerTests__wait", "_KazooPartitionerTests__wait_for_acquire"
+    hooks.before(test.client.handler, "sleep_func", lambda _: joined.wait(TIMEOUT_SECONDS))
+    hooks.before(test, wait_for_acquire, joined.set)
+    hooks.after(test, wait_for_acquire, joined.clear)
+    for name in (wait, wait_for_acquire):
+        hooks.before(test, name, lambda: finish_callbacks(test.client))
+
+
 ORDERS = {
     "TestLegacySASLDigestAuthentication.test_invalid_sasl_auth": [request_before_login],
     "TestSASLDigestAuthentication.test_invalid_sasl_auth": [request_before_login],
@@ -127,6 +174,17 @@ ORDERS = {
     "KazooLockTests.test_lock_many_threads": [barrier_stays_open],
     "TestSemaphore.test_semaphore_cancel": [acquire_before_cancel],
     "TestSemaphore.test_handle_session_loss": [expiry_during_acquire],
+    "TestClient.test_exists_watch": [callbacks_before_assertions],
+    "TestClient.test_exists_watcher_exception": [callbacks_before_assertions],
+    "KazooDataWatcherTests.test_no_such_node_for_children_watch": [callbacks_before_assertions],
+    "KazooChildrenWatcherTests.test_child_watcher_remove_session_watcher": [callbacks_before_assertions],
+    "KazooPatientChildrenWatcherTests.test_watch": [callbacks_before_assertions],
+    "KazooPatientChildrenWatcherTests.test_watch_iterations": [callbacks_before_assertions, children_before_quiet_period],
+    "KazooLockingQueueTests.test_concurrent_execution": [entry_before_timeouts],
+    "KazooPartitionerTests.test_party_of_two": [members_before_partitioning],
+    "KazooPartitionerTests.test_party_expansion": [members_before_partitioning],
+    "KazooPartitionerTests.test_more_members_than_set_items": [members_before_partitioning],
+    "KazooPartitionerTests.test_connection_loss": [members_before_partitioning],
 }
 
 
