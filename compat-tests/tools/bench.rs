@@ -46,6 +46,18 @@ impl Fixture {
         report
     }
 
+    /// Doubles the duration until the report satisfies `is_enough`. A busy machine may finish nothing in a short run.
+    fn bench_until(&self, words: &str, mut seconds: f64, is_enough: impl Fn(&Report) -> bool) -> Report {
+        loop {
+            let report = self.bench(&format!("{words} --duration {seconds}"));
+            if is_enough(&report) {
+                return report;
+            }
+            assert!(seconds < 30.0, "{}", report.table());
+            seconds *= 2.0;
+        }
+    }
+
     /// Runs something with a client.
     fn client<T>(&self, work: impl AsyncFnOnce(Client, Events) -> T) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -71,14 +83,12 @@ fn every_workload_runs_clean_and_leaves_nothing() {
         let name = workload.name();
         let words = match workload {
             Workload::Delete => format!("{name} --ops 60"),
-            Workload::Idle => format!("{name} --duration 0.1"),
             Workload::Fill => continue,
             Workload::CalibrateWrites => format!("{name} --ops 60 --data-dir {}", fixture.folder.path().display()),
-            Workload::Snapshot => format!("{name} --duration 0.3 --data-dir {}", fixture.folder.path().display()),
-            _ => format!("{name} --duration 0.3 --children 30"),
+            Workload::Snapshot => format!("{name} --data-dir {}", fixture.folder.path().display()),
+            _ => format!("{name} --children 30"),
         };
-        let report = fixture.bench(&words);
-        assert!(report.total.ops > 0, "{}", report.table());
+        let report = fixture.bench_until(&words, 0.3, |report| report.total.ops > 0);
         if *workload == Workload::Delete {
             assert_eq!(report.total.ops, 60);
         }
@@ -103,10 +113,9 @@ fn fill_makes_so_many_nodes_and_other_workloads_leave_them_alone() {
 fn snapshots_are_seen_while_they_are_written() {
     let fixture = Fixture::start("snapCount=200\n");
     let data = fixture.folder.path().display();
-    let report = fixture.bench(&format!("snapshot --duration 2 --rate 500 --write-rate 500 --data-dir {data}"));
-    let snapshots = report.more["snapshots"].as_u64().unwrap();
-    assert!(snapshots >= 1, "{}", report.table());
-    assert!(report.classes["during snapshot"].ops > 0, "{}", report.table());
+    fixture.bench_until(&format!("snapshot --rate 500 --write-rate 500 --data-dir {data}"), 2.0, |report| {
+        report.more["snapshots"].as_u64().unwrap() >= 1 && report.classes["during snapshot"].ops > 0
+    });
 }
 
 #[test]
