@@ -183,6 +183,11 @@ fn on_a_small_volume(home: &Path, more: &str) -> Option<Server> {
     Some(Server::start_under(&wrapper, home, &format!("autopurge.purgeInterval=1\nsnapCount=4\n{more}")))
 }
 
+fn is_writing_a_snapshot(server: &Server) -> bool {
+    let mut threads = fs::read_dir(format!("/proc/{}/task", server.child.id())).unwrap().flatten();
+    threads.any(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name == "snapshot\n"))
+}
+
 /// Writes three times the size of the volume, in as many sessions as it takes.
 fn overwrite_the_volume(server: &Server) {
     let mut written = 0;
@@ -193,7 +198,7 @@ fn overwrite_the_volume(server: &Server) {
                 written += 1;
                 // On a busy machine, the logs of the three retained snapshots could otherwise fill the volume.
                 let is_behind = || server.log().lines().last().is_some_and(|line| line.contains("skipping a snapshot"));
-                for _ in (0..20).take_while(|_| is_behind()) {
+                for _ in (0..3000).take_while(|&turn| is_behind() && (turn < 20 || is_writing_a_snapshot(server))) {
                     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
                 }
             }
