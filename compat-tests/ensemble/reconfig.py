@@ -14,7 +14,7 @@ import sys
 import time
 
 import scenario
-from scenario import IDLE_MS, Load, check_everything, free_ports
+from scenario import IDLE_MS, REPLY_SECONDS, Load, check_everything, free_ports
 from zk import Client, ZkError, mode, text
 
 NO_QUORUM, IN_PROGRESS, BAD_VERSION = -13, -14, -103
@@ -133,8 +133,8 @@ def watched(ensemble, through):
 
 def one_three_five_three(kinds):
     """From one server to five and back to three, under load; at the end the leader is removed."""
-    # The session is not heard until the end.
-    ensemble = Dynamic(kinds, ["standaloneEnabled=false", f"maxSessionTimeout={IDLE_MS}"])
+    # The session is not heard until the end. No member falls silent here, so syncLimit is the usual 10 s.
+    ensemble = Dynamic(kinds, ["standaloneEnabled=false", f"maxSessionTimeout={IDLE_MS}", "syncLimit=20"])
     try:
         ensemble.write(1, [ensemble.line(1)])
         ensemble.start(1)
@@ -178,7 +178,7 @@ def one_three_five_three(kinds):
         ensemble.agree(*rest)
         ensemble.wait(leader, "follower")
         ensemble.kill(leader)
-        session = Client(ensemble.client(second), session=session.session, password=session.password)
+        session = Client(ensemble.client(second), session=session.session, password=session.password, wait=REPLY_SECONDS)
         assert session.exists("/ephemeral"), "the session is lost"
         nodes = check_everything(ensemble, load.finish())
         # What is on disk is enough to begin again.

@@ -27,6 +27,8 @@ from free_ports import free_ports  # noqa: E402
 
 # The timeout of a session that sends no pings while members restart. It needs a maxSessionTimeout that allows it.
 IDLE_MS = 600000
+# How long a check waits for a reply whose speed it does not test.
+REPLY_SECONDS = 30
 
 
 def wait_for(condition, patience=40, pause=0.02):
@@ -136,15 +138,15 @@ class Ensemble:
         copy made under load accuses itself when it starts again, so of all the last digest that they have in common must agree."""
         kept = {}
         for id in self.processes:
-            lines = [line for line in word(self.client(id), "mntr").splitlines() if "digest_mismatches" in line]
+            lines = [line for line in word(self.client(id), "mntr", REPLY_SECONDS).splitlines() if "digest_mismatches" in line]
             assert lines == ["zk_digest_mismatches_count\t0"] or self.kinds[id] != "ox", f"member {id}: {lines}"
-            kept[id] = dict(re.findall(r"^([0-9a-f]+): (-?\d+)$", word(self.client(id), "hash"), re.M))
+            kept[id] = dict(re.findall(r"^([0-9a-f]+): (-?\d+)$", word(self.client(id), "hash", REPLY_SECONDS), re.M))
         common = set.intersection(*(set(digests) for digests in kept.values()))
         last = max(common, key=lambda zxid: int(zxid, 16), default=None)
         assert len({digests.get(last) for digests in kept.values()}) == 1, f"digests at {last}: {kept}"
 
     def tree(self, id):
-        client, out = Client(self.client(id)), []
+        client, out = Client(self.client(id), wait=REPLY_SECONDS), []
         client.sync()
 
         def visit(paths):
