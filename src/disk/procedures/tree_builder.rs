@@ -4,6 +4,7 @@
 
 use crate::disk::{NodeRefused, Restore, SnapshotNode};
 use crate::state::engine::Replay;
+use crate::state::tree::Content;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::StatPersisted;
@@ -28,7 +29,7 @@ pub(super) fn build<R>(replay: &mut Replay, read: impl FnOnce(&mut Builder<'_, '
 struct DecodedNode {
     /// A range of [`Batch::paths`].
     path: Range<usize>,
-    data: Option<Box<[u8]>>,
+    content: Content,
     acl_key: i64,
     stat: StatPersisted,
 }
@@ -44,7 +45,7 @@ impl Batch {
         let (Batch { paths, nodes }, mut replay) = (self, lock(replay));
         nodes
             .into_iter()
-            .try_for_each(|node| replay.add_node(&paths[node.path], node.data, node.acl_key, node.stat))
+            .try_for_each(|node| replay.add_node(&paths[node.path], node.content, node.acl_key, node.stat))
             .map_err(|why| NodeRefused(format!("{why} (at an earlier offset)")))
     }
 }
@@ -121,7 +122,7 @@ impl Restore for Builder<'_, '_, '_> {
         let Batch { paths, nodes } = &mut self.batch;
         let start = paths.len();
         paths.push_str(path);
-        nodes.push(DecodedNode { path: start..paths.len(), data: data.map(Into::into), acl_key, stat });
+        nodes.push(DecodedNode { path: start..paths.len(), content: Content::at(path, data), acl_key, stat });
         if paths.len() + size_of_val(nodes.as_slice()) < BATCH_BYTES { Ok(()) } else { self.send_batch() }
     }
 

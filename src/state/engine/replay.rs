@@ -63,19 +63,8 @@ impl Replay {
         self.divergence.since()
     }
 
-    /// As [`Restore::node`], for owned data.
-    pub(crate) fn add_node(
-        &mut self,
-        path: &str,
-        data: Option<Box<[u8]>>,
-        acl_key: i64,
-        stat: StatPersisted,
-    ) -> Result<(), NodeRefused> {
-        self.add_content(path, Content::at(path, data.as_deref()), acl_key, stat)
-    }
-
     /// As [`Restore::node`], without a copy of the data.
-    pub(crate) fn add_content(
+    pub(crate) fn add_node(
         &mut self,
         path: &str,
         content: Content,
@@ -116,7 +105,7 @@ impl Restore for Replay {
     }
 
     fn node(&mut self, node: SnapshotNode<'_>) -> Result<(), NodeRefused> {
-        self.add_content(node.path, Content::at(node.path, node.data), node.acl_key, node.stat)
+        self.add_node(node.path, Content::at(node.path, node.data), node.acl_key, node.stat)
     }
 
     fn nodes_begin(&mut self) {
