@@ -3,6 +3,14 @@
 
 use crate::wire::proto::records::StatPersisted;
 use crc32fast::Hasher;
+use std::sync::LazyLock;
+
+const STAT_BYTES: usize = 60;
+/// Up to this size, joining path, data and stat for one pass of the CRC is faster than three passes.
+const JOINED_BYTES_MAX: usize = 256;
+
+/// Cloned, because a new hasher detects the features of the CPU.
+static HASHER: LazyLock<Hasher> = LazyLock::new(Hasher::new);
 
 /// Whether the node at this path is part of the digest.
 pub fn counts(path: &str) -> bool {
@@ -26,19 +34,26 @@ pub fn node_digest(content_crc: u32, stat: &StatPersisted) -> u64 {
 
 /// The digest of a node, as the tree stores it.
 pub(crate) fn of(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
-    let (stat, mut hasher) = (encode(stat), Hasher::new());
-    hasher.update(path.as_bytes());
-    hasher.update(data.unwrap_or_default());
-    hasher.update(&stat);
+    let (data, mut hasher) = (data.unwrap_or_default(), HASHER.clone());
+    let stat_start = path.len() + data.len();
+    if let Some(joined) = [0; JOINED_BYTES_MAX].get_mut(..stat_start + STAT_BYTES) {
+        joined[..path.len()].copy_from_slice(path.as_bytes());
+        joined[path.len()..stat_start].copy_from_slice(data);
+        joined[stat_start..].copy_from_slice(&encode(stat));
+        hasher.update(joined);
+    } else {
+        [path.as_bytes(), data, &encode(stat)].into_iter().for_each(|part| hasher.update(part));
+    }
     hasher.finalize()
 }
 
 /// The digest of a node after a change of its stat alone. A CRC is linear, so the path and the data are not needed: the
 /// digest changes by the CRC of the changed bits, computed without the initial and the final inversion.
 pub(crate) fn with_stat(digest: u32, before: &StatPersisted, after: &StatPersisted) -> u32 {
-    let mut changed = encode(before);
-    changed.iter_mut().zip(encode(after)).for_each(|(before, after)| *before ^= after);
-    let mut hasher = Hasher::new_with_initial(!0);
+    // Four bytes of ones cancel the initial inversion, and complete the last block of 16 bytes.
+    let (mut changed, mut hasher) = ([0xff; 4 + STAT_BYTES], HASHER.clone());
+    changed[4..].copy_from_slice(&encode(before));
+    changed[4..].iter_mut().zip(&encode(after)).for_each(|(before, after)| *before ^= after);
     hasher.update(&changed);
     digest ^ !hasher.finalize()
 }
@@ -48,8 +63,8 @@ pub(crate) fn replace(sum: u64, path: &str, before: u32, after: u32) -> u64 {
     if counts(path) { sum.wrapping_sub(before.into()).wrapping_add(after.into()) } else { sum }
 }
 
-fn encode(stat: &StatPersisted) -> [u8; 60] {
-    let mut bytes = [0; 60];
+fn encode(stat: &StatPersisted) -> [u8; STAT_BYTES] {
+    let mut bytes = [0; STAT_BYTES];
     bytes[0..8].copy_from_slice(&stat.czxid.to_be_bytes());
     bytes[8..16].copy_from_slice(&stat.mzxid.to_be_bytes());
     bytes[16..24].copy_from_slice(&stat.pzxid.to_be_bytes());
