@@ -15,15 +15,18 @@ pub const QUOTA_STATS: &str = "zookeeper_stats";
 /// private-use character.
 pub fn is_valid(path: &str) -> bool {
     let Some(rest) = path.strip_prefix('/') else { return false };
-    if rest.is_empty() {
+    // Without a branch for each byte, the compiler checks many bytes at once.
+    let is_unusual =
+        |(before, byte): (&u8, &u8)| !(0x20..0x7f).contains(byte) | ((*before == b'/') & matches!(byte, b'/' | b'.'));
+    let has_unusual = path.as_bytes().iter().zip(rest.as_bytes()).fold(false, |found, pair| found | is_unusual(pair));
+    if !has_unusual && !rest.ends_with('/') {
         return true;
     }
     let is_allowed = |c: char| {
         !matches!(c, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
             && (c as u32) < 0x1_0000
     };
-    let plain = rest.bytes().all(|b| (0x20..0x7f).contains(&b));
-    (plain || rest.chars().all(is_allowed))
+    rest.chars().all(is_allowed)
         && rest.as_bytes().split(|byte| *byte == b'/').all(|name| !matches!(name, b"" | b"." | b".."))
 }
 

@@ -7,6 +7,8 @@ use crate::wire::jute::{Buffer, Decode, DecodeError, Encode, List, Reader, Text,
 
 /// The version of the tree digest that is written.
 pub const DIGEST_VERSION: i32 = 2;
+/// The operations of a multi for which memory is reserved before they are decoded. Most have fewer.
+pub(crate) const MULTI_CAPACITY: usize = 16;
 
 crate::jute! {
     /// The header of a transaction: its origin, zxid, time and type.
@@ -203,7 +205,7 @@ impl<'a> Txn<'a> {
             OpCode::CHECK => Txn::Check { path: reader.text()?, version: reader.int()? },
             OpCode::MULTI => {
                 let count = reader.int()?;
-                let mut items = Vec::new();
+                let mut items = Vec::with_capacity(MULTI_CAPACITY.min(count.max(0) as usize));
                 for _ in 0..count.max(0) {
                     let op = OpCode(reader.int()?);
                     // Nested multis would let a hostile file cause unbounded recursion.

@@ -8,7 +8,7 @@ use crate::wire::jute::{Decode, DecodeError, Encode, Reader, put_length};
 use crate::wire::proto::records::{
     CreateRequest, CreateTtlRequest, MultiHeader, PathVersionRequest, PathWatchRequest, SetDataRequest,
 };
-use crate::wire::proto::txn::Txn;
+use crate::wire::proto::txn::{MULTI_CAPACITY, Txn};
 use crate::wire::proto::{ErrorCode, OpCode};
 
 pub(super) enum Part<'a> {
@@ -129,7 +129,7 @@ impl From<DecodeError> for InvalidMulti {
 }
 
 fn decode<'a>(reader: &mut Reader<'a>) -> Result<Vec<Part<'a>>, InvalidMulti> {
-    let mut parts: Vec<Part<'a>> = Vec::new();
+    let mut parts: Vec<Part<'a>> = Vec::with_capacity(MULTI_CAPACITY);
     loop {
         let header = MultiHeader::decode(reader)?;
         if header.done {
