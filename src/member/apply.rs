@@ -20,6 +20,8 @@ use std::sync::Arc;
 const APPLY_BYTES_MAX: usize = 256 << 10;
 /// The usual bytes of the reply to a write: header, path and stat.
 const REPLY_BYTES: usize = 192;
+/// Memory is reserved for at most this many replies and transactions.
+const RESERVED_MAX: usize = 128;
 
 /// What one hold of the write lock produces.
 struct Replies {
@@ -27,11 +29,17 @@ struct Replies {
     deliveries: Vec<Delivery>,
     /// The reply that is being encoded.
     frame: Vec<u8>,
+    /// The changes of the transaction that is being applied.
+    changes: Vec<Change>,
+    /// The replies for which a delivery reserves memory.
+    expected: usize,
 }
 
 impl Replies {
-    fn new(reactors: u16) -> Replies {
-        Replies { deliveries: (0..reactors).map(|_| Delivery::default()).collect(), frame: Vec::new() }
+    fn new(reactors: u16, requests: usize) -> Replies {
+        let deliveries = (0..reactors).map(|_| Delivery::default()).collect();
+        let expected = requests.div_ceil(reactors.max(1).into());
+        Replies { deliveries, frame: Vec::new(), changes: Vec::new(), expected }
     }
 
     fn push(&mut self, reactor: u16, item: Item) {
@@ -42,6 +50,10 @@ impl Replies {
     fn send(&mut self, requester: &Requester, zxid: Zxid) {
         let (connection, closes) = (requester.connection, requester.op == OpCode::CLOSE_SESSION);
         let delivery = &mut self.deliveries[usize::from(connection.reactor)];
+        if delivery.items.is_empty() {
+            delivery.items.reserve(self.expected);
+            delivery.bytes.reserve(self.expected * self.frame.len().min(REPLY_BYTES));
+        }
         delivery.written(connection.number, &self.frame, requester.xid, zxid, closes);
         self.frame.clear();
     }
@@ -69,7 +81,9 @@ impl<S: SharedTree> Step<'_, S> {
             self.apply_held(pending);
         }
         while self.member.pending.is_due(committed, round) {
-            let mut replies = Replies::new(reactors);
+            let expected = self.member.pending.len().min(RESERVED_MAX);
+            let mut replies = Replies::new(reactors, expected.min(self.member.pending.requesters()));
+            let mut finished = Vec::with_capacity(expected);
             let mut counts = ApplyCounts::new(mode, self.member.pending.len());
             let times = shared.write(|tree| {
                 let mut bytes = 0;
@@ -79,8 +93,8 @@ impl<S: SharedTree> Step<'_, S> {
                         learning.forwarding.match_requester(&mut pending, &mut self.member.pending);
                     }
                     bytes += pending.record().map_or(0, |record| record.len());
-                    counts.count(&mut self.member.metrics, &pending, self.now);
-                    self.finish(tree, pending, &mut replies);
+                    self.finish(tree, &pending, &mut replies);
+                    finished.push(pending);
                     if bytes >= APPLY_BYTES_MAX {
                         break;
                     }
@@ -89,6 +103,8 @@ impl<S: SharedTree> Step<'_, S> {
                     self.deliver(reactor, delivery);
                 }
             });
+            // Readers need not wait while the requests are counted and freed.
+            finished.iter().for_each(|pending| counts.count(&mut self.member.metrics, pending, self.now));
             counts.record(&mut self.member.metrics.readings, times);
         }
         self.note_committed(false);
@@ -103,7 +119,7 @@ impl<S: SharedTree> Step<'_, S> {
         record: &[u8],
         requests: &[Request],
     ) -> Vec<Delivery> {
-        let mut replies = Replies::new(self.member.settings.reactors);
+        let mut replies = Replies::new(self.member.settings.reactors, requests.len());
         for Request { requester, .. } in requests {
             self.answer_earlier_reads(tree, session, requester, &mut replies);
             if requester.op == OpCode::SYNC {
@@ -135,19 +151,19 @@ impl<S: SharedTree> Step<'_, S> {
         replies.send(requester, tree.zxid());
     }
 
-    fn finish(&mut self, tree: &mut Tree, pending: Pending, replies: &mut Replies) {
+    fn finish(&mut self, tree: &mut Tree, pending: &Pending, replies: &mut Replies) {
         if let Some(requester) = pending.requester() {
             self.answer_earlier_reads(tree, pending.session, requester, replies);
         }
-        let Pending { zxid, session, work } = pending;
+        let Pending { zxid, session, ref work } = *pending;
         let (requester, outcome) = match work {
             Work::Txn { record, requester, .. } => {
-                return self.apply_txn(tree, zxid, &record, requester.as_ref(), replies);
+                return self.apply_txn(tree, zxid, record, requester.as_ref(), replies);
             }
             Work::Barrier(connection) => {
                 return replies.push(connection.reactor, Item::CaughtUp { number: connection.number });
             }
-            Work::Sync(requester, _) => return self.answer_sync(tree, session, &requester, replies),
+            Work::Sync(requester, _) => return self.answer_sync(tree, session, requester, replies),
             Work::LocalClose(requester) => {
                 let connection = self.member.engine.local_sessions.remove(session);
                 if let Some(other) = connection.filter(|other| *other != requester.connection) {
@@ -158,7 +174,7 @@ impl<S: SharedTree> Step<'_, S> {
             Work::Rejected(requester) => (requester, Outcome::Failed(ErrorCode::MARSHALLING_ERROR)),
         };
         put_write_reply(&mut replies.frame, requester.xid, tree.zxid(), requester.op, &outcome);
-        replies.send(&requester, tree.zxid());
+        replies.send(requester, tree.zxid());
     }
 
     /// ORDER-2: reads that were sent before a write see the state before it.
@@ -204,17 +220,16 @@ impl<S: SharedTree> Step<'_, S> {
         if !self.member.is_partial {
             tree.keep_changes(self.member.settings.changes_bytes_max);
         }
-        let mut changes = (0..self.member.settings.reactors).any(|id| self.is_watching(id)).then(Vec::new);
+        let changes = (0..self.member.settings.reactors).any(|id| self.is_watching(id)).then_some(&mut replies.changes);
         let ttl_nodes = tree.ttl_count();
-        let outcome = tree.apply(&record.header, &record.txn, changes.as_mut());
+        let outcome = self.member.engine.apply(tree, &record, changes);
         let has_moved = outcome.says(ErrorCode::SESSION_MOVED);
         let closes = matches!(record.txn, Txn::CloseSession { .. }) && !matches!(outcome, Outcome::Failed(_));
         count_written(&mut self.member.metrics.readings, &record.txn, &outcome, tree.ttl_count() - ttl_nodes);
         if let Some(requester) = requester.filter(|requester| requester.opens.is_none()) {
             self.put_reply(&mut replies.frame, requester, &record, outcome);
         }
-        self.member.engine.applied(zxid);
-        self.deliver_changes(changes.unwrap_or_default(), replies);
+        self.deliver_changes(replies);
         // The session may have moved to another connection, or have expired while it was connected.
         let last_connection = if closes { self.member.engine.sessions.remove(session) } else { None };
         if let Some(other) = last_connection.filter(|other| requester.is_none_or(|own| own.connection != *other)) {
@@ -246,10 +261,10 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.hold.is_some() || self.shared.is_watching(reactor)
     }
 
-    fn deliver_changes(&self, changes: Vec<Change>, replies: &mut Replies) {
-        for change in changes.into_iter().map(Arc::new) {
+    fn deliver_changes(&self, replies: &mut Replies) {
+        for change in replies.changes.drain(..).map(Arc::new) {
             for reactor in (0..self.member.settings.reactors).filter(|reactor| self.is_watching(*reactor)) {
-                replies.push(reactor, Item::Change(change.clone()));
+                replies.deliveries[usize::from(reactor)].items.push(Item::Change(change.clone()));
             }
         }
     }

@@ -11,6 +11,7 @@ use crate::wire::proto::txn::TxnHeader;
 use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use bytes::Bytes;
 use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -166,8 +167,11 @@ impl PendingQueue {
         let pending = self.queue.pop_front_if(|first| first.is_due(committed, confirmed_round))?;
         self.requesters -= usize::from(pending.requester().is_some());
         self.barriers -= usize::from(pending.is_barrier());
-        if pending.record().is_some() && self.last_of(pending.session) == Some(pending.zxid) {
-            self.last.remove(&pending.session);
+        if pending.record().is_some()
+            && let Entry::Occupied(last) = self.last.entry(pending.session)
+            && *last.get() == pending.zxid
+        {
+            last.remove();
         }
         Some(pending)
     }

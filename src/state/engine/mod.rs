@@ -4,6 +4,7 @@
 //!
 //! The caller supplies the time and random numbers. Must not do I/O or depend on reactors or the server.
 
+mod change_queue;
 #[cfg(test)]
 mod golden_tests;
 #[cfg(test)]
@@ -24,9 +25,10 @@ pub use sessions::{Attached, ConnectionKey, SessionTable, Standing, Touch};
 
 use crate::policy::throttle::LogLimiter;
 use crate::security::auth::Policy;
-use crate::state::tree::{OwnerRules, Tree};
+use crate::state::tree::{Change, Outcome, OwnerRules, Tree};
 use crate::telemetry::metrics::{self, Readings};
 use crate::wire::proto::session::SessionId;
+use crate::wire::proto::txn::TxnRecord;
 use crate::wire::proto::{OpCode, Zxid};
 use outstanding::Outstanding;
 use std::collections::BTreeMap;
@@ -175,6 +177,20 @@ impl Engine {
     /// Whether a transaction that is not applied yet changes this node.
     pub(crate) fn is_changing(&self, path: &str) -> bool {
         self.outstanding.changes(path)
+    }
+
+    /// [`Tree::apply`] and [`Engine::applied`]. If this engine has prepared the transaction, the paths of its create and
+    /// setData operations are not resolved again.
+    pub(crate) fn apply<'a>(
+        &mut self,
+        tree: &mut Tree,
+        record: &'a TxnRecord<'_>,
+        changes: Option<&mut Vec<Change>>,
+    ) -> Outcome<'a> {
+        let zxid = record.header.zxid();
+        let outcome = tree.apply_resolved(&record.header, &record.txn, self.outstanding.resolved(zxid), changes);
+        self.applied(zxid);
+        outcome
     }
 
     /// Reports that the transactions up to `zxid` are applied, so their outstanding changes can be dropped.

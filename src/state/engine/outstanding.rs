@@ -1,15 +1,16 @@
 //! Changes that have a zxid and are not applied yet (`ZooKeeperServer.outstandingChanges`). They form an overlay over
 //! the tree, so that a pipelined request is validated against the state to which it will be applied.
 
+use super::change_queue::{ChangeQueue, Position};
 use crate::security::auth::IndexedAcl;
-use crate::state::tree::{AclId, Node, NodeId, Owner, Tree};
+use crate::state::tree::{AclId, Node, NodeId, Owner, Resolved, Tree, is_open_acl};
 use crate::wire::proto::Zxid;
+use crate::wire::proto::acl::Acl;
 use crate::wire::proto::records::StatPersisted;
 use crate::wire::proto::session::SessionId;
-use hashbrown::hash_map::{Entry, EntryRef};
+use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
 /// A write does not verify a node with more data, because a large parent would slow down every create.
 const VERIFIED_BYTES_MAX: usize = 16 << 10;
@@ -21,9 +22,17 @@ pub(super) enum AclOf {
     Pending(IndexedAcl),
 }
 
+impl AclOf {
+    pub(super) fn pending(list: &[Acl]) -> Self {
+        if is_open_acl(list) { AclOf::Stored(AclId::OPEN) } else { AclOf::Pending(IndexedAcl::new(list.into())) }
+    }
+}
+
 /// The part of a node's state that validation needs (`ChangeRecord`).
 #[derive(Debug, Clone)]
 pub(super) struct NodeView {
+    /// `None` if the view descends from a create that was outstanding.
+    pub id: Option<NodeId>,
     pub stat: StatPersisted,
     pub children: i64,
     pub acl: AclOf,
@@ -31,19 +40,33 @@ pub(super) struct NodeView {
     pub data_len: usize,
 }
 
-#[derive(Debug, Clone)]
-struct Record {
+#[derive(Debug)]
+struct Change {
     zxid: Zxid,
     /// `None` once deleted.
     node: Option<NodeView>,
 }
 
-#[derive(Debug)]
-struct Change {
-    zxid: Zxid,
-    path: Arc<str>,
-    /// The node's ephemeral owner after this change, or 0.
-    owner: SessionId,
+impl Change {
+    /// The node's ephemeral owner after this change.
+    fn owner(&self) -> Option<SessionId> {
+        self.node.as_ref().map(|node| node.stat.ephemeral_owner).filter(|owner| *owner != 0)
+    }
+}
+
+/// For each session, the changes that leave it as the node's owner, in zxid order.
+type ByOwner = HashMap<SessionId, VecDeque<Position>>;
+
+/// Removes the oldest or the newest change of an owner.
+fn disown(by_owner: &mut ByOwner, change: &Change, pop: fn(&mut VecDeque<Position>) -> Option<Position>) {
+    if let Some(owner) = change.owner()
+        && let Entry::Occupied(mut positions) = by_owner.entry(owner)
+    {
+        pop(positions.get_mut());
+        if positions.get().is_empty() {
+            positions.remove();
+        }
+    }
 }
 
 /// A closeSession that deletes nodes of the tree.
@@ -58,15 +81,15 @@ struct Close {
 
 #[derive(Debug, Default)]
 pub(super) struct Outstanding {
-    by_path: HashMap<Arc<str>, Record>,
-    in_order: VecDeque<Change>,
-    /// For each session, the paths of the changes that leave it as the node's owner, in zxid order.
-    by_owner: HashMap<SessionId, VecDeque<Arc<str>>>,
+    queue: ChangeQueue<Change>,
+    by_owner: ByOwner,
+    /// One for each create and setData, in their order. Apart from `queue`, because another thread reads it.
+    resolved: VecDeque<(Zxid, Option<Resolved>)>,
     closes: VecDeque<Close>,
     /// The sessions of `closes`.
     closing: HashSet<SessionId>,
-    /// The records that the current multi has overwritten, for a rollback.
-    undo: Option<Vec<(Arc<str>, Option<Record>)>>,
+    /// The first change of the current multi, for a rollback.
+    undo: Option<Position>,
     /// The changes up to this transaction are applied, and wait for [`Outstanding::remove_applied`].
     applied: Option<Zxid>,
     /// The numbers of changes that were queued and removed, for the metrics.
@@ -78,19 +101,19 @@ impl Outstanding {
     /// The node as it will be once everything in flight is applied.
     pub(super) fn node(&self, tree: &Tree, path: &str) -> Option<NodeView> {
         let path = if path == "/" { "" } else { path };
-        if !self.by_path.is_empty()
-            && let Some(record) = self.by_path.get(path)
-        {
-            return record.node.clone();
+        if let Some(change) = self.queue.latest(path) {
+            return change.node.clone();
         }
         let is_closing =
             |node: &Node| matches!(tree.owner(node), Owner::Session(owner) if self.closing.contains(&owner));
-        let node = tree.get(path).filter(|node| !is_closing(node))?;
+        let id = tree.find(path).filter(|id| !is_closing(tree.node(*id)))?;
+        let node = tree.node(id);
         // A transaction would make a flipped version or sequence counter durable on all members.
         if node.data_len() <= VERIFIED_BYTES_MAX {
             tree.verify_node(path, node);
         }
         Some(NodeView {
+            id: Some(id),
             stat: node.stat,
             children: node.children().len() as i64,
             acl: AclOf::Stored(node.acl()),
@@ -101,16 +124,16 @@ impl Outstanding {
 
     /// The paths that have a change in flight, in no order.
     pub(super) fn paths(&self) -> impl ExactSizeIterator<Item = &str> {
-        self.by_path.keys().map(|path| &**path)
+        self.queue.paths()
     }
 
     pub(super) fn changes(&self, path: &str) -> bool {
-        self.by_path.get(path).is_some_and(|record| Some(record.zxid) > self.applied)
+        self.queue.latest(path).is_some_and(|change| Some(change.zxid) > self.applied)
     }
 
     /// How many changes were queued, and how many were applied.
     pub(super) fn counts(&self) -> (u64, u64) {
-        let changes = self.in_order.partition_point(|change| Some(change.zxid) <= self.applied) as u64;
+        let changes = self.queue.partition_point(|change| Some(change.zxid) <= self.applied) as u64;
         let closes = self.closes.iter().take_while(|close| Some(close.zxid) <= self.applied);
         (self.queued, self.removed + changes + closes.map(|close| close.changes).sum::<u64>())
     }
@@ -122,29 +145,28 @@ impl Outstanding {
 
     pub(super) fn put(&mut self, zxid: Zxid, path: &str, node: Option<NodeView>) {
         let path = if path == "/" { "" } else { path };
-        let owner = node.as_ref().map_or(0, |node| node.stat.ephemeral_owner);
-        let record = Record { zxid, node };
-        let (path, before) = match self.by_path.entry_ref(path) {
-            EntryRef::Occupied(mut entry) => {
-                let before = entry.insert(record);
-                (entry.key().clone(), Some(before))
-            }
-            EntryRef::Vacant(entry) => (entry.insert_entry(record).key().clone(), None),
-        };
-        if let Some(undo) = &mut self.undo {
-            undo.push((path.clone(), before));
+        let change = Change { zxid, node };
+        if let Some(owner) = change.owner() {
+            self.by_owner.entry(owner).or_default().push_back(self.queue.end());
         }
-        if owner != 0 {
-            self.by_owner.entry(owner).or_default().push_back(path.clone());
-        }
-        self.in_order.push_back(Change { zxid, path, owner });
+        self.queue.push(path, change);
         self.queued += 1;
+    }
+
+    /// Keeps the node of a valid setData, or the parent of a valid create, as it is before that operation.
+    pub(super) fn put_resolved(&mut self, zxid: Zxid, node: &NodeView) {
+        self.resolved.push_back((zxid, node.id.map(|id| Resolved { id, digest: node.digest })));
+    }
+
+    /// What was kept for the next transaction to be applied.
+    pub(super) fn resolved(&self, zxid: Zxid) -> impl Iterator<Item = Option<Resolved>> {
+        self.resolved.iter().map_while(move |(of, resolved)| (*of == zxid).then_some(*resolved))
     }
 
     /// Starts recording changes for a possible rollback.
     pub(super) fn begin(&mut self) {
         assert!(self.undo.is_none(), "ATOMIC: the previous multi was neither kept nor rolled back");
-        self.undo = Some(Vec::new());
+        self.undo = Some(self.queue.end());
     }
 
     /// Keeps the changes since `begin`.
@@ -154,20 +176,17 @@ impl Outstanding {
 
     /// Undoes the changes since `begin`.
     pub(super) fn roll_back(&mut self) {
-        for (path, before) in self.undo.take().unwrap_or_default().into_iter().rev() {
-            if let Some(change) = self.in_order.pop_back() {
-                debug_assert_eq!(change.path, path, "ATOMIC: rolling back a change of {} out of order", change.zxid);
-                self.disown(change.owner, VecDeque::pop_back);
-            }
-            match before {
-                Some(record) => drop(self.by_path.insert(path, record)),
-                None => drop(self.by_path.remove(&path)),
-            }
+        let Some(start) = self.undo.take() else { return };
+        while self.queue.end() > start
+            && let Some(change) = self.queue.pop_back()
+        {
+            disown(&mut self.by_owner, &change, VecDeque::pop_back);
         }
     }
 
     pub(super) fn applied(&mut self, zxid: Zxid) {
         self.applied = self.applied.max(Some(zxid));
+        while self.resolved.pop_front_if(|(of, _)| *of <= zxid).is_some() {}
     }
 
     /// To be called before a request is prepared. Unlike the thread that applies, the one that prepares has the changes
@@ -178,25 +197,9 @@ impl Outstanding {
             self.removed += close.changes;
             self.closing.remove(&close.session);
         }
-        while let Some(change) = self.in_order.pop_front_if(|change| change.zxid <= zxid) {
-            self.removed += 1;
-            self.disown(change.owner, VecDeque::pop_front);
-            if let Entry::Occupied(entry) = self.by_path.entry(change.path)
-                && entry.get().zxid <= zxid
-            {
-                entry.remove();
-            }
-        }
-    }
-
-    /// Removes the oldest or the newest entry of an owner from `by_owner`.
-    fn disown(&mut self, owner: SessionId, pop: fn(&mut VecDeque<Arc<str>>) -> Option<Arc<str>>) {
-        if let Entry::Occupied(mut paths) = self.by_owner.entry(owner) {
-            pop(paths.get_mut());
-            if paths.get().is_empty() {
-                paths.remove();
-            }
-        }
+        let count = self.queue.partition_point(|change| change.zxid <= zxid);
+        self.removed += count as u64;
+        self.queue.remove_front(count, |change| disown(&mut self.by_owner, change, VecDeque::pop_front));
     }
 
     /// Deletes and visits the session's ephemeral nodes that have no change in flight. They get no record each, so that
@@ -214,7 +217,7 @@ impl Outstanding {
             return parents;
         }
         tree.visit_ephemerals(session, |id, path| {
-            if !self.by_path.contains_key(path) {
+            if self.queue.latest(path).is_none() {
                 count += 1;
                 *parents.entry(tree.node(id).parent()).or_default() += 1;
                 visit(path, tree.node(id));
@@ -230,12 +233,10 @@ impl Outstanding {
     }
 
     /// The nodes that have a change in flight and that the session will own once all changes are applied.
-    pub(super) fn changing_ephemerals(&self, session: SessionId) -> BTreeSet<Arc<str>> {
+    pub(super) fn changing_ephemerals(&self, session: SessionId) -> BTreeSet<String> {
         // A later change may have deleted the node, or given its path to another session.
-        let stays = |path: &&Arc<str>| {
-            let node = self.by_path.get(*path).and_then(|record| record.node.as_ref());
-            node.is_some_and(|node| node.stat.ephemeral_owner == session)
-        };
-        self.by_owner.get(&session).into_iter().flatten().filter(stays).cloned().collect()
+        let stays = |path: &&str| self.queue.latest(path).and_then(Change::owner) == Some(session);
+        let paths = self.by_owner.get(&session).into_iter().flatten().map(|position| self.queue.path(*position));
+        paths.filter(stays).map(String::from).collect()
     }
 }

@@ -197,7 +197,7 @@ impl AclTable {
 
 /// The CRC-32 of a list. It is 0 for each form in which servers store the open ACL.
 pub(super) fn checksum_of(list: &[Acl]) -> u32 {
-    if matches!(list, [only] if only.perms == ALL && is_world_anyone(only)) {
+    if is_open_acl(list) {
         return 0;
     }
     let mut hasher = crc32fast::Hasher::new();
@@ -207,6 +207,11 @@ pub(super) fn checksum_of(list: &[Acl]) -> u32 {
         }
     }
     hasher.finalize()
+}
+
+/// Whether a list is `ZooDefs.Ids.OPEN_ACL_UNSAFE`.
+pub(crate) fn is_open_acl(list: &[Acl]) -> bool {
+    matches!(list, [only] if only.perms == ALL && is_world_anyone(only))
 }
 
 fn world_permissions(list: &[Acl]) -> i32 {

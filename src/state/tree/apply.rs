@@ -38,12 +38,31 @@ pub enum Outcome<'a> {
     Multi(Vec<(OpCode, Outcome<'a>)>),
 }
 
-/// The fields of the transaction header that a change to a node needs.
+/// The node that a path led to when an operation was prepared.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Resolved {
+    pub id: NodeId,
+    /// The node's digest just before the operation.
+    pub digest: u32,
+}
+
+/// What a change to a node needs to know about its transaction.
 #[derive(Clone, Copy)]
 struct Context {
     client_id: i64,
     zxid: i64,
     time_ms: i64,
+    /// The node of a setData, or the parent of a create.
+    resolved: Option<Resolved>,
+}
+
+impl Context {
+    fn for_operation(self, txn: &Txn<'_>, resolved: &mut impl Iterator<Item = Option<Resolved>>) -> Self {
+        match txn {
+            Txn::Create(_) | Txn::SetData { .. } => Context { resolved: resolved.next().flatten(), ..self },
+            _ => self,
+        }
+    }
 }
 
 type Changes<'c> = Option<&'c mut Vec<Change>>;
@@ -61,8 +80,20 @@ impl Outcome<'_> {
 
 impl Tree {
     /// Applies a whole transaction. If `changes` is given, appends the changes that trigger watches.
-    pub fn apply<'a>(&mut self, header: &TxnHeader, txn: &'a Txn<'_>, mut changes: Changes<'_>) -> Outcome<'a> {
-        let context = Context { client_id: header.client_id, zxid: header.zxid, time_ms: header.time_ms };
+    pub fn apply<'a>(&mut self, header: &TxnHeader, txn: &'a Txn<'_>, changes: Changes<'_>) -> Outcome<'a> {
+        self.apply_resolved(header, txn, std::iter::empty(), changes)
+    }
+
+    /// Like [`Tree::apply`]. `resolved` is empty, or has one item for each create and setData of the transaction.
+    pub(crate) fn apply_resolved<'a>(
+        &mut self,
+        header: &TxnHeader,
+        txn: &'a Txn<'_>,
+        mut resolved: impl Iterator<Item = Option<Resolved>>,
+        mut changes: Changes<'_>,
+    ) -> Outcome<'a> {
+        let context =
+            Context { client_id: header.client_id, zxid: header.zxid, time_ms: header.time_ms, resolved: None };
         let outcome = match txn {
             Txn::CreateSession { timeout_ms } => {
                 self.set_session(header.client_id, Some(*timeout_ms));
@@ -73,8 +104,8 @@ impl Tree {
                 self.close_session(context, paths.as_deref(), &mut changes);
                 Outcome::Done
             }
-            Txn::Multi(items) => self.apply_multi(context, items, &mut changes),
-            _ => self.apply_one(context, OpCode(header.op), txn, &mut changes),
+            Txn::Multi(items) => self.apply_multi(context, items, resolved, &mut changes),
+            _ => self.apply_one(context.for_operation(txn, &mut resolved), OpCode(header.op), txn, &mut changes),
         };
         // Advance the zxid only after the whole transaction. Replay from a zxid that was set in the middle of a multi
         // would skip the remaining operations.
@@ -89,6 +120,7 @@ impl Tree {
         &mut self,
         context: Context,
         items: &'a [(OpCode, Txn<'_>)],
+        mut resolved: impl Iterator<Item = Option<Resolved>>,
         changes: &mut Changes<'_>,
     ) -> Outcome<'a> {
         let failed = items.iter().any(|(_, txn)| matches!(txn, Txn::Error { .. }));
@@ -96,7 +128,7 @@ impl Tree {
             Txn::Error { err } => (*op, Outcome::Failed(ErrorCode(*err))),
             // This operation was valid, but is rolled back with the others.
             _ if failed => (*op, Outcome::Failed(ErrorCode::OK)),
-            _ => (*op, self.apply_one(context, *op, txn, changes)),
+            _ => (*op, self.apply_one(context.for_operation(txn, &mut resolved), *op, txn, changes)),
         });
         Outcome::Multi(outcomes.collect())
     }
@@ -130,6 +162,13 @@ impl Tree {
         outcome.unwrap_or_else(Outcome::Failed)
     }
 
+    /// The resolved node, if it is still the one at `full`: the tree may have been loaded again since.
+    fn confirm(&self, resolved: Option<Resolved>, full: &str) -> Option<NodeId> {
+        let Resolved { id, digest } = resolved?;
+        let node = self.pages.find(id)?;
+        (node.is_live() && node.digest() == digest && full.as_bytes().ends_with(node.name_bytes())).then_some(id)
+    }
+
     fn create<'a>(
         &mut self,
         context: Context,
@@ -139,7 +178,8 @@ impl Tree {
     ) -> Result<Outcome<'a>, ErrorCode> {
         let full = txn.path.as_deref().unwrap_or("");
         let (parent_path, name) = path::split(full).ok_or(ErrorCode::NO_NODE)?;
-        let parent = self.find_parent(parent_path).ok_or(ErrorCode::NO_NODE)?;
+        let parent = self.confirm(context.resolved, parent_path).or_else(|| self.find_parent(parent_path));
+        let parent = parent.ok_or(ErrorCode::NO_NODE)?;
         let acl = match txn.acl.as_deref() {
             None | Some([]) => AclId::OPEN,
             Some(list) => self.acls.intern(list),
@@ -202,10 +242,11 @@ impl Tree {
         changes: &mut Changes<'_>,
     ) -> Result<Outcome<'static>, ErrorCode> {
         let (parent_path, _) = path::split(full).ok_or(ErrorCode::NO_NODE)?;
-        let parent = self.find(parent_path).ok_or(ErrorCode::NO_NODE)?;
+        let id = self.find(full).filter(|id| *id != NodeId::ROOT);
+        let parent = id.map(|id| self.node(id).parent).or_else(|| self.find(parent_path)).ok_or(ErrorCode::NO_NODE)?;
         // Do this even if the node is missing: a fuzzy snapshot may have serialized the parent before the delete.
         self.raise_pzxid(parent, parent_path, context.zxid);
-        let id = self.find(full).filter(|id| *id != NodeId::ROOT).ok_or(ErrorCode::NO_NODE)?;
+        let id = id.ok_or(ErrorCode::NO_NODE)?;
         self.delete_node(context, id, full, changes);
         Ok(Outcome::Done)
     }
@@ -236,7 +277,7 @@ impl Tree {
         version: i32,
         changes: &mut Changes<'_>,
     ) -> Result<Stat, ErrorCode> {
-        let id = self.find(full).ok_or(ErrorCode::NO_NODE)?;
+        let id = self.confirm(context.resolved, full).or_else(|| self.find(full)).ok_or(ErrorCode::NO_NODE)?;
         let before = self.node(id).data_len() as i64;
         self.store_data(id, full, data, |stat| {
             stat.mtime = context.time_ms;
@@ -307,6 +348,7 @@ impl Tree {
         let before = node.data_len() as u64;
         node.content.set_data(data);
         touch(&mut node.stat);
+        // The leader computes this again too, which detects a record that has changed since it was prepared.
         // The root is both "" and "/". Its digest uses the empty path.
         let new = digest::of(if id == NodeId::ROOT { "" } else { full }, data, &node.stat);
         let (old, after) = (node.replace_digest(new), node.data_len() as u64);

@@ -97,3 +97,15 @@ fn any_flipped_bit_of_a_packed_leaf_is_a_fault() {
         assert!(tree.fault().is_some(), "bit {bit}");
     }
 }
+
+#[test]
+fn a_resolved_id_that_belongs_to_another_node_is_ignored() {
+    for id in (0..12).map(NodeId) {
+        let mut tree = sample(true);
+        let resolved = Some(Resolved { id, digest: tree.get("/a").unwrap().digest() });
+        let header = TxnHeader { zxid: 100, op: OpCode::SET_DATA.0, ..TxnHeader::default() };
+        let txn = Txn::SetData { path: Some("/a".into()), data: Some(b"new"), version: 1 };
+        tree.apply_resolved(&header, &txn, [resolved].into_iter(), None);
+        assert_eq!(tree.get("/a").unwrap().data(), Some(&b"new"[..]), "{id:?}");
+    }
+}

@@ -21,8 +21,10 @@ mod verify;
 mod walk;
 
 pub use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
+pub(crate) use acl::is_open_acl;
 pub use acl::{AclId, AclList};
 pub use apply::Outcome;
+pub(crate) use apply::Resolved;
 pub use change::{Audience, Change, ChangeKind};
 pub(crate) use content::Content;
 pub(crate) use fingerprint::Fingerprint;

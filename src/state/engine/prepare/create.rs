@@ -3,7 +3,6 @@
 
 use super::fatal_to_java::is_fatal_to_create;
 use super::{AclOf, Engine, NodeView, Refusal, Request, TxnContext, Undecodable, new_stat, validate_quota_text};
-use crate::security::auth::IndexedAcl;
 use crate::state::tree::{CONTAINER_OWNER, Owner, TTL_MAX_MS, TTL_OWNER, is_sequence_exhausted};
 use crate::wire::jute::{Buffer, Decode, List, Reader, Text};
 use crate::wire::proto::acl::{self, AclEntry};
@@ -156,9 +155,10 @@ impl Engine {
         }
         let stat = new_stat(at, owner);
         let node = NodeView {
+            id: None,
             stat,
             children: 0,
-            acl: AclOf::Pending(IndexedAcl::new(acl.as_slice().into())),
+            acl: AclOf::pending(&acl),
             digest: self.node_digest(&full, create.data, &stat),
             data_len,
         };
@@ -167,6 +167,7 @@ impl Engine {
         let start = out.len();
         Txn::Create(txn).encode(create.op, out);
         self.within_record(at, out.len() - start)?;
+        self.outstanding.put_resolved(at.zxid, &parent);
         self.put_stat(at, parent_path, &parent, parent_after);
         self.put(at, &full, None, Some(node));
         Ok(())

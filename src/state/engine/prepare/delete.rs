@@ -1,7 +1,7 @@
 //! delete and deleteContainer, the latter only for the server's own reaper.
 
 use super::fatal_to_java::is_fatal_to_delete;
-use super::{Engine, Refusal, TxnContext, next_version};
+use super::{Engine, NodeView, Refusal, TxnContext, next_version};
 use crate::state::tree::Owner;
 use crate::wire::proto::records::PathVersionRequest;
 use crate::wire::proto::txn::Txn;
@@ -24,7 +24,8 @@ impl Engine {
         if node.children > 0 {
             return Err(ErrorCode::NOT_EMPTY);
         }
-        self.put_deleted(at, full);
+        self.put_stat(at, parent_path, &parent, with_fewer_children(at, &parent, 1));
+        self.put(at, full, Some(&node), None);
         Txn::Delete { path: Some(full.into()) }.encode(OpCode::DELETE, out);
         Ok(())
     }
@@ -64,12 +65,16 @@ impl Engine {
 
     pub(super) fn put_fewer_children(&mut self, at: &TxnContext<'_>, parent_path: &str, count: i64) {
         if let Ok(parent) = self.node(at, parent_path) {
-            let mut after = parent.clone();
-            after.children -= count;
-            after.stat.pzxid = at.zxid.0;
-            self.put_stat(at, parent_path, &parent, after);
+            self.put_stat(at, parent_path, &parent, with_fewer_children(at, &parent, count));
         }
     }
+}
+
+fn with_fewer_children(at: &TxnContext<'_>, parent: &NodeView, count: i64) -> NodeView {
+    let mut after = parent.clone();
+    after.children -= count;
+    after.stat.pzxid = at.zxid.0;
+    after
 }
 
 /// No syntax check beyond this: a malformed path simply does not exist.

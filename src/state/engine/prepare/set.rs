@@ -2,7 +2,6 @@
 
 use super::fatal_to_java::is_fatal_to_set;
 use super::{AclOf, Engine, NodeView, Refusal, TxnContext, next_version, validate_quota_text};
-use crate::security::auth::IndexedAcl;
 use crate::wire::proto::records::{PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::proto::txn::Txn;
 use crate::wire::proto::{ErrorCode, OpCode, acl, path};
@@ -30,6 +29,7 @@ impl Engine {
         after.stat.mtime = at.request.time_ms;
         after.digest = self.node_digest(if full == "/" { "" } else { full }, request.data, &after.stat);
         after.data_len = data_len;
+        self.outstanding.put_resolved(at.zxid, &node);
         self.put(at, full, Some(&node), Some(after));
         Txn::SetData { path: Some(full.into()), data: request.data, version }.encode(OpCode::SET_DATA, out);
         Ok(())
@@ -49,7 +49,7 @@ impl Engine {
         let version = next_version(node.stat.aversion, request.version)?;
         let mut after = node.clone();
         after.stat.aversion = version;
-        after.acl = AclOf::Pending(IndexedAcl::new(list.as_slice().into()));
+        after.acl = AclOf::pending(&list);
         let start = out.len();
         Txn::SetAcl { path: Some(full.into()), acl: Some(list), version }.encode(OpCode::SET_ACL, out);
         self.within_record(at, out.len() - start)?;

@@ -280,3 +280,39 @@ fn bounded_writes_above_a_soft_quota_share_a_line_in_the_log() {
     assert!(server.tree.get("/q/99").is_some());
     assert_eq!(server.engine.soft_quota.pass(60_000), Some(99));
 }
+
+#[test]
+fn resolved_nodes_give_the_same_tree_as_paths() {
+    use rand::{RngExt, SeedableRng};
+    let mut random = rand::rngs::StdRng::seed_from_u64(1);
+    let (mut leader, mut follower, mut resolved) = (Server::new(), Server::new().tree, 0);
+    let mut in_flight = std::collections::VecDeque::new();
+    for _ in 0..5_000 {
+        let mut body = Vec::new();
+        for _ in 0..random.random_range(1..4) {
+            let full = ["/", "/a", "/b", "/a/a", "/b/a"][random.random_range(0..5)];
+            let (path, data) = (Some(full.into()), b"data".get(random.random_range(0..6)..));
+            let (op, part) = match random.random_range(0..4) {
+                0 => (OpCode::CREATE, create(full, 0, "world")),
+                1 => (OpCode::DELETE, PathVersionRequest { path, version: -1 }.to_bytes()),
+                _ => (OpCode::SET_DATA, SetDataRequest { path, data, version: -1 }.to_bytes()),
+            };
+            body.extend([MultiHeader { op: op.0, done: false, err: -1 }.to_bytes(), part].concat());
+        }
+        MultiHeader { op: -1, done: true, err: -1 }.encode(&mut body);
+        let (op, mut record) = (OpCode::MULTI, Vec::new());
+        let request =
+            Request { session: SESSION, xid: 1, op, body: &body, identities: &[], time_ms: 0, field_max: MAX };
+        leader.engine.prepare(&leader.tree, &request, &mut record);
+        in_flight.push_back(record);
+        for record in in_flight.drain(..in_flight.len().saturating_sub(random.random_range(0..12))) {
+            let record = TxnRecord::decode(&record).unwrap();
+            resolved += leader.engine.outstanding.resolved(record.header.zxid()).flatten().count();
+            let expected = follower.apply(&record.header, &record.txn, None);
+            assert_eq!(leader.engine.apply(&mut leader.tree, &record, None), expected);
+            assert_eq!(leader.tree.digest_from_scratch(), follower.digest());
+            assert_eq!(leader.tree.digest(), record.digest.unwrap().tree_digest as u64);
+        }
+    }
+    assert!(resolved > 1_000, "{resolved}");
+}
