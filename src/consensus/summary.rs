@@ -4,16 +4,16 @@
 use crate::lineage::{Entry, Lineage};
 use crate::wire::proto::Zxid;
 
-/// Whether a member still has all that it has acknowledged, as Zab assumes.
+/// Whether a member still has all transactions that it has acknowledged, as Zab assumes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Standing {
     #[default]
     Intact,
-    /// It has never finished a sync, and has no sign that the ensemble exists.
+    /// The member has never synchronized with a leader, and has seen no sign that the ensemble exists.
     New,
-    /// Its data is usable, or empty, but it may have acknowledged more.
+    /// The member's data is usable or empty, but may lack transactions that the member has acknowledged.
     Incomplete,
-    /// It has no usable data.
+    /// The member has no usable data.
     Damaged,
 }
 
@@ -28,11 +28,12 @@ pub struct Summary {
     /// The epoch and the zxid by which Zab orders the sender's history. They exclude transactions that the sender wrote
     /// as a standalone server.
     pub rank: (i64, Zxid),
-    /// The sender follows no leader that lacks its transactions up to this one.
+    /// The last transaction that the sender knows to be committed. The sender refuses to follow a leader that lacks it.
     pub committed: Zxid,
     /// No client has changed a znode after this transaction.
     pub last_write: Zxid,
-    /// The recipient has acknowledged this committed transaction.
+    /// The last committed transaction that the recipient has acknowledged, as far as the sender knows. If the
+    /// recipient's data ends earlier, it has lost transactions.
     pub acknowledged: Zxid,
     pub lineage: Lineage,
 }

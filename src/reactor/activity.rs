@@ -1,5 +1,6 @@
-//! The recent activity of one connection, which shows whether it is idle, stalled or heavy. `limits` closes stalled
-//! connections. The driver closes idle ones, and serves heavy ones after all others.
+//! The recent activity of one connection, which shows whether it is idle, stalled or heavy (its requests have recently
+//! needed much work; see `work.rs`). `limits` closes stalled connections. The driver closes idle ones, and serves heavy
+//! ones after all others.
 
 /// A connection that transfers fewer bytes than this in [`STALL_MS`] is stalled.
 const PROGRESS_MIN: usize = 32 << 10;
@@ -29,7 +30,7 @@ impl Activity {
         self.last_active_ms = now_ms;
     }
 
-    /// Records input from the client, and clears a heavy mark that has expired.
+    /// Records input from the client, and stops counting the connection as heavy once `heavy_until_ms` has passed.
     pub(super) fn received(&mut self, bytes: usize, now_ms: i64) {
         self.heavy_until_ms.take_if(|until_ms| now_ms >= *until_ms);
         self.mark_active(now_ms);
@@ -40,7 +41,8 @@ impl Activity {
         self.transferred = self.transferred.saturating_add(bytes);
     }
 
-    /// Lets the next stall check pass. A connection that has just got space in a pool needs time to use it.
+    /// Lets the next stall check pass. A connection that has just got space in a memory pool (see `limits.rs`) needs
+    /// time to use it.
     pub(super) fn assume_progress(&mut self) {
         self.transferred = usize::MAX;
     }
@@ -57,7 +59,7 @@ impl Activity {
         self.heavy_until_ms = Some(until_ms);
     }
 
-    /// Reads the clock only if the connection has a heavy mark.
+    /// Whether the connection still counts as heavy. Calls `now_ms` only if the connection was marked as heavy.
     pub(super) fn is_heavy(&self, now_ms: impl FnOnce() -> i64) -> bool {
         self.heavy_until_ms.is_some_and(|until_ms| now_ms() < until_ms)
     }

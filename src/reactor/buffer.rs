@@ -16,12 +16,12 @@ pub struct Buffer {
     /// How many of the unsent bytes `keeper::Framing` has already translated for the client. Only connections with
     /// 64-bit xids use it.
     sealed: usize,
-    /// Frames behind `bytes` that are not copied yet.
+    /// Frames that follow `bytes` in the output, and have not been copied into it yet.
     shared: Option<Box<SharedFrames>>,
 }
 
-/// Watch events that many connections wait for are in memory once. Each connection copies them when its socket is
-/// written.
+/// Watch events that go to many connections, and are stored only once. Each connection copies them into its own buffer
+/// just before the driver writes to its socket.
 #[derive(Debug, Default)]
 struct SharedFrames {
     frames: Vec<Arc<[u8]>>,

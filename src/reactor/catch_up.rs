@@ -12,13 +12,15 @@ use crate::wire::proto::Zxid;
 use hashbrown::HashTable;
 use std::borrow::Cow;
 
-/// A request with more watches or more bytes does not catch up: every batch indexes its watches, and the last one
-/// registers them. The Java client cuts its watches into requests of 128 KB.
+/// Missed events are not replayed for a request with more watches or bytes than these limits. Every batch indexes all
+/// watches of the request and the last batch registers them, which would take too long. The Java client cuts its
+/// watches into requests of 128 KB.
 pub(super) const WATCHES_MAX: usize = 16 << 10;
 pub(super) const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// The frame of an event, without its path.
+/// The size of an event's frame, without its path.
 const EVENT_BYTES: usize = 32;
-/// The work that is charged for each byte of a changed path. It covers hashing, prefix lookups and encoding.
+/// The work (see `work.rs`) that is charged for each byte of a changed path. It covers hashing, prefix lookups and
+/// encoding.
 const PATH_BYTE_WORK: usize = 8;
 
 /// How many requests with persistent watches have caught up, and how many could not.
@@ -111,7 +113,7 @@ pub(super) struct CatchUp {
 struct Missed<'a> {
     kind: i32,
     path: &'a str,
-    /// The positions of the one-time watches that it uses up.
+    /// The positions, in the request, of the one-time watches that this event triggers.
     fires: [Option<usize>; 2],
 }
 

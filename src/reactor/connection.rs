@@ -95,7 +95,7 @@ pub struct Connection {
     pub(super) usage: Usage,
     pub(super) activity: Activity,
     pub(super) stats: ConnectionStats,
-    /// The load that has not been added to the top-talkers ledger yet.
+    /// The requests, bytes and time that have not been added to the per-client statistics yet (see `top_talkers.rs`).
     pub(super) tally: Tally,
 }
 
@@ -188,7 +188,7 @@ impl Connection {
         }
     }
 
-    /// Records a reply in the statistics and the zxid floor. Returns the request's latency.
+    /// Records a reply in the statistics and in [`Handshake::zxid_floor`]. Returns the request's latency.
     pub(super) fn replied(&mut self, op: OpCode, xid: i32, zxid: i64, since_ms: i64, now_ms: i64) -> i64 {
         self.handshake.raise_zxid_floor(Zxid(zxid));
         let latency = (now_ms - since_ms).max(0);

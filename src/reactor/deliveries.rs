@@ -1,5 +1,5 @@
-//! Processes what the member core delivers: changes of the tree, replies to writes and carried reads, and the results
-//! of handshakes. Then resumes the connections that waited for them.
+//! Processes what the member core delivers: changes of the tree, replies to writes and to the reads that were submitted
+//! with them (see `queue.rs`), and the results of handshakes. Then resumes the connections that waited for them.
 
 use super::auditing::{OrphanedWrites, split_reply};
 use super::connection::State;
@@ -69,7 +69,8 @@ impl Reactor {
                     }
                     turn.flush.push(number);
                     self.apply_watch_actions(number, zxid, actions, now_ms);
-                    // The znode has grown since the read was admitted, and the pool has no space for the difference.
+                    // The znode has grown since the read was admitted, and the memory pool for replies has no space for
+                    // the difference.
                     if answer.len() > estimate + SMALL_REPLY && self.limits.is_output_overrun() {
                         self.evict(number, "the replies to its pipelined reads are too large", now_ms, turn);
                     }

@@ -11,7 +11,8 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::READ;
 use std::sync::Arc;
 
-/// An event for at least this many connections is shared between them, unless it is small and can be sent at once.
+/// An event for at least this many connections is stored once and shared between them, unless it is small and can be
+/// sent at once.
 const SHARED_WATCHERS_MIN: usize = 4;
 
 struct Event<'a> {

@@ -16,7 +16,7 @@ use crate::wire::proto::session::{PASSWORD_LEN, SessionId, password};
 use crate::wire::proto::{OpCode, Zxid};
 use std::sync::Arc;
 
-/// The terms on which a connection is served, as its ConnectRequest has established them.
+/// The parameters of a connection that its ConnectRequest has established.
 #[derive(Debug, Default)]
 pub(super) struct Handshake {
     timeout_ms: i32,
@@ -39,9 +39,10 @@ impl Handshake {
         self.read_only
     }
 
-    /// The lowest zxid that a reply may have (MONOTONE): the last start of an epoch that the client has seen, or 0. A
-    /// leader reports that zxid before its first transaction, while the same tree has a lower zxid on other members,
-    /// and on this one after an election.
+    /// The lowest zxid that a reply may have (MONOTONE): the last start of an epoch that the client has seen, or 0.
+    /// Until its first transaction, a leader puts the start of its epoch (counter 0) into replies. Other members, and
+    /// the same member after an election, have a lower zxid for the same data. Without the floor, the client would see
+    /// the zxid decrease.
     pub(super) fn zxid_floor(&self) -> i64 {
         self.zxid_floor
     }
@@ -85,7 +86,7 @@ impl Reactor {
             return self.disconnect(number, turn);
         }
         if request.last_zxid_seen.max(0) > self.mode.seen_zxid_max(tree.zxid()).0 {
-            // Requests that pass this check are counted after their submission.
+            // Count the rejected request here. An accepted one is counted after it is submitted to the core.
             self.readings.add(metrics::CONNECTION_REQUEST_COUNT, 1);
             if let Some(withheld) = self.log.pass(Topic::ClientAhead, now_ms) {
                 tracing::info!(
@@ -98,8 +99,9 @@ impl Reactor {
             }
             return self.disconnect(number, turn);
         }
-        // The start of an epoch is not a transaction, so a TRUNC sync may leave the tree at a lower zxid before the
-        // session is open.
+        // Replies must not have a lower zxid than the client has seen. If that is the start of an epoch, set the floor
+        // even if the tree has reached it: it is not a transaction, so a TRUNC sync may lower the tree's zxid before
+        // the session is open.
         if request.last_zxid_seen > tree.zxid().0 || Zxid(request.last_zxid_seen).counter() == 0 {
             connection.handshake.zxid_floor = request.last_zxid_seen.max(0);
         }

@@ -1,5 +1,6 @@
-//! Cuts client input into frames, and decides when a socket is read and when the next frame is processed. Backpressure
-//! reaches the socket (BOUNDED), except where client and server would then wait for each other.
+//! Cuts client input into frames, and decides when a socket is read and when the next frame is processed. While a
+//! connection's requests cannot be processed, its socket is not read (BOUNDED), except where client and server would
+//! then wait for each other.
 
 use super::connection::{Connection, State};
 use super::limits::{Limits, TIGHT_INPUT};
@@ -14,7 +15,8 @@ use crate::wire::proto::{ErrorCode, OpCode};
 
 /// The most bytes of requests that are buffered for a client that is not reading its replies.
 pub const INPUT_MAX: usize = 128 << 20;
-/// The limit on such requests for all clients of a reactor. It falls when more than a few clients have a backlog.
+/// The limit on the bytes of requests that a reactor buffers for all clients that are not reading their replies. It
+/// falls when more than a few clients have a backlog.
 pub const INPUT_OF_ALL_MAX: usize = 4 * INPUT_MAX;
 
 /// A request that is about to be processed.
@@ -24,7 +26,7 @@ pub(super) struct Frame<'a> {
     pub refused: Option<ErrorCode>,
     /// No further input follows this request.
     pub is_last: bool,
-    /// Its estimated work, if it is a write.
+    /// The estimated work of the request (see `work.rs`), if it is a write.
     pub write_work: usize,
 }
 
@@ -32,7 +34,7 @@ pub(super) struct Frame<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Backpressure {
     held_back: bool,
-    /// The next request is a write that would carry too many reads.
+    /// The next request is a write that would take too many queued reads with it to the member core (see `queue.rs`).
     carries_too_much: bool,
     /// Since when the next request has waited for the request throttle.
     throttled_ms: Option<i64>,
@@ -46,7 +48,8 @@ impl Backpressure {
 }
 
 impl Connection {
-    /// Ends any wait for the request throttle or a pool, and marks the waiting request for resumption.
+    /// Ends any wait for the request throttle or for space in a pool (see `limits.rs`), and marks the waiting request
+    /// for resumption.
     pub(super) fn stop_waiting(&mut self) {
         self.backpressure.held_back |= self.backpressure.throttled_ms.take().is_some() | self.usage.cancel_wait();
     }
@@ -275,7 +278,7 @@ impl Reactor {
                 // Apache ZooKeeper counts a sent packet for every 2 KB of the response. Here it counts as one.
                 self.stats.received += 1;
                 self.stats.sent += 1;
-                // `srvr+` asks for the status report.
+                // `srvr+` is Oxkeeper's extension of `srvr`, which asks for the member's status report.
                 let argument = if head == b"srvr" && body.starts_with(b"+") { 1 } else { argument };
                 turn.words.push((number, *head, body[..argument].to_vec()));
                 return bytes.len();

@@ -1,5 +1,7 @@
-//! Withholds a connection's output while its session has no lease (LEASE-1). Any byte restarts a client's read timeout,
-//! and so prolongs the time in which it believes that it holds its locks. The member core renews the leases.
+//! Withholds a connection's output while its session has no lease (LEASE-1). A lease is the period in which this member
+//! may answer the client without the risk that the leader expires the session before the client times out. Any byte
+//! restarts a client's read timeout, and so prolongs the time in which the client believes that it holds its locks. The
+//! member core renews the leases.
 
 use super::connection::State;
 use super::{Number, Reactor, Turn};

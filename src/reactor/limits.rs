@@ -2,8 +2,9 @@
 //! closed when a limit is reached.
 //!
 //! Small requests and replies always pass. A large reply, a large request and an expensive write each need space in a
-//! pool. If the pool is full, only that connection waits. While any connection waits, those that hold space and make no
-//! progress are closed. Watches and watch events cannot wait, so a connection that has too many is closed.
+//! pool, a budget that the reactor's connections share. If the pool is full, only that connection waits. While any
+//! connection waits, those that hold space and make no progress are closed. Watches and watch events cannot wait, so a
+//! connection that has too many is closed.
 
 use super::client_log::Topic;
 use super::connection::{Connection, State};
@@ -26,7 +27,8 @@ const SMALL_REQUEST: usize = 32 << 10;
 /// The limit on the estimated cost of a reactor's outstanding writes, in the units of `work.rs`. It bounds latency, as
 /// a write waits for all earlier ones.
 pub(crate) const WRITE_WORK_MAX: usize = 8 << 20;
-/// The limit on that work for the whole server. It also bounds the requests that a follower queues for the leader.
+/// The limit on the estimated cost of outstanding writes for the whole server. It also bounds the requests that a
+/// follower queues for the leader.
 const WRITE_WORK_OF_ALL_MAX: usize = 4 * WRITE_WORK_MAX;
 /// A connection whose writes in flight have at most this much work never waits for the pool.
 const SMALL_WRITES: usize = 32 << 10;
@@ -39,7 +41,7 @@ const TIGHT_OUTPUT: usize = 8 << 10;
 pub(super) const TIGHT_INPUT: usize = 8 << 10;
 /// The memory for the watches of one connection: about two million watches with short paths.
 const WATCH_BYTES_MAX: usize = 512 << 20;
-/// The capacity that the journal of watched paths keeps, in entries.
+/// The capacity, in entries, that `Watches::journal` keeps after it is emptied.
 const JOURNAL_KEPT: usize = 1_024;
 
 /// The resources that have a pool.
@@ -69,7 +71,7 @@ pub(super) struct Usage {
     /// The space that is reserved for the next request, after its wait.
     granted: Option<(Resource, usize)>,
     frame_reserved: usize,
-    /// Bytes of input that were read while replies wait for the client.
+    /// Bytes of input that were read while the client was not reading its replies.
     read_ahead: usize,
     /// An upper bound on the bytes of watch events in the output.
     events_waiting: usize,
@@ -126,7 +128,7 @@ pub(super) struct Limits {
     memory: usize,
     /// Bytes in the input buffers of all connections.
     input: usize,
-    /// The part of `input` that was read while replies wait for the client.
+    /// The part of `input` that was read from clients that were not reading their replies.
     read_ahead: Backlog,
     /// Watch events that clients have not read.
     events: Backlog,
@@ -167,7 +169,7 @@ impl Limits {
         pool.total > pool.max / 2
     }
 
-    /// Whether unsent replies exceed both their pool and its reserve.
+    /// Whether unsent replies exceed twice the limit of their pool, the most that [`Limits::reply_max`] allows for.
     pub(super) fn is_output_overrun(&self) -> bool {
         let pool = self.pool(Resource::Output);
         pool.total > 2 * pool.max
@@ -221,7 +223,7 @@ impl Limits {
                 && self.stalled_events.is_over_share(stalled, self.limit_of(&self.stalled_events, EVENTS_OF_ALL_MAX))
     }
 
-    /// Whether a connection may exceed its allowance now.
+    /// Whether a connection may now use more of a resource than [`Pool::allowance`], which it may always use.
     fn is_open(&self, connection: &Connection, resource: Resource) -> bool {
         self.pool(resource).is_open() || connection.usage.granted.is_some_and(|(granted, _)| granted == resource)
     }
@@ -302,8 +304,8 @@ impl Limits {
 
     /// Updates the totals with a connection's current usage.
     pub(super) fn account(&mut self, connection: &mut Connection) {
-        // Events have their own limits. So has the response to a four-letter word, whose connection has no session
-        // timeout.
+        // Watch events and the responses to four-letter words have their own limits, so they do not count here. A
+        // connection that sent a four-letter word is recognized by its session timeout of 0.
         let unsent = if connection.timeout_ms() > 0 { connection.output.footprint() } else { 0 };
         let replies = unsent.saturating_sub(2 * connection.usage.events_waiting);
         let mut held = [
@@ -339,8 +341,8 @@ impl Limits {
 }
 
 impl Reactor {
-    /// Sets how many reactors share the server's limits, and the memory that the process may use where
-    /// `memoryBudgetInMb` is higher or not set. Called before the first connection.
+    /// Sets how many reactors share the server's limits, and the memory that the process may use. If `memoryBudgetInMb`
+    /// is lower than `memory`, it applies instead. Called before the first connection.
     pub(crate) fn share_limits(&mut self, reactors: usize, memory: Option<u64>) {
         let memory = memory.into_iter().chain(self.settings.budget.memory()).min();
         self.limits = Limits::new(reactors, memory.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX));
@@ -390,7 +392,7 @@ impl Reactor {
         if work >= HEAVY_WORK || work > 0 && (connection.backpressure.is_held_back() || connection.usage.is_waiting()) {
             connection.activity.mark_heavy(now_ms + HEAVY_MS);
         }
-        // A grant is valid only for the request that waited for it.
+        // Reserved pool space is valid only for the request that waited for it.
         if work > 0 {
             connection.usage.consume_grant();
         }
@@ -418,7 +420,8 @@ impl Reactor {
                 }
                 () => None,
             };
-            // A connection with a full socket does no work, but counts as heavy: many may become writable at once.
+            // A connection with a full socket does no work, but is marked as heavy, so that the driver serves it last:
+            // many such connections may become writable at once.
             if connection.is_socket_full {
                 connection.activity.mark_heavy(now_ms + 2 * HEAVY_MS);
             }

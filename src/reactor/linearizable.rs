@@ -8,13 +8,13 @@ use crate::telemetry::talkers::path_bytes;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{OpCode, keeper};
 
-/// The record of a sync of `/`.
+/// The encoded body of a sync request for the path `/`.
 const SYNC_ROOT: [u8; 5] = [0, 0, 0, 1, b'/'];
 
 /// The subtrees whose reads are linearizable.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Linearizable {
-    /// Without a trailing slash, so the root is empty.
+    /// The root path of each subtree, without a trailing slash. So `/` is stored as the empty path.
     roots: Vec<Box<[u8]>>,
 }
 
@@ -22,7 +22,7 @@ fn is_within(path: &[u8], root: &[u8]) -> bool {
     path.strip_prefix(root).is_some_and(|rest| rest.first().is_none_or(|next| *next == b'/'))
 }
 
-/// The empty `parent` is another name of the root.
+/// Whether `path` is a direct child of `parent`. Both `/` and the empty path name the root.
 fn is_child(path: &[u8], parent: &[u8]) -> bool {
     path.iter()
         .rposition(|byte| *byte == b'/')
@@ -34,7 +34,7 @@ impl Linearizable {
         Linearizable { roots: prefixes.iter().map(|prefix| prefix.trim_end_matches('/').as_bytes().into()).collect() }
     }
 
-    /// Whether this request reads a node of those subtrees.
+    /// Whether this request reads a node of the linearizable subtrees.
     #[inline]
     pub(super) fn covers(&self, op: OpCode, body: &[u8]) -> bool {
         !self.roots.is_empty() && self.reads_any(op, body)
@@ -46,7 +46,7 @@ impl Linearizable {
         match op {
             OpCode::EXISTS | OpCode::GET_DATA | OpCode::GET_ACL => contains(path()),
             OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::FILTERED_LIST => contains(path()),
-            // It reads the children too.
+            // This operation also reads the children of its path, one of which may be the root of a subtree.
             OpCode::LIST_WITH_DATA => contains(path()) || self.roots.iter().any(|root| is_child(root, path())),
             // These read everything below their path.
             OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::GET_EPHEMERALS | OpCode::LIST_RECURSIVE => {

@@ -1,5 +1,5 @@
-//! Executes a connection's reads on the reactor, within its limits, and registers their watches under the same hold of
-//! the tree's read lock (WATCH-2). The operations themselves are in `read`.
+//! Executes a connection's reads on the reactor, within its limits, and registers their watches before the tree's read
+//! lock is released (WATCH-2). The operations themselves are in `read`.
 
 use super::catch_up::Batch;
 use super::limits::{Resource, SMALL_REPLY};

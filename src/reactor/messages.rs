@@ -68,8 +68,9 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Executes a read that a write has carried, before that write is applied (ORDER-2). Returns true if the read uses
-    /// the watch tables, in which case the reactor must be sent all later changes.
+    /// Executes a read that a later write of its connection has *carried* to the member core (see `queue.rs`), just
+    /// before that write is applied (ORDER-2). Returns true if the read uses the watch tables, in which case the
+    /// reactor must be sent all later changes.
     pub fn read_ahead(
         &mut self,
         tree: &Tree,

@@ -102,7 +102,8 @@ pub const LANE_BYTES_MAX: usize = 4 << 20;
 /// With more bytes of unsent output than this, a connection's next request is not processed.
 pub const OUTPUT_SOFT_MAX: usize = 64 << 10;
 /// With more bytes of unread watch events than this, a connection is closed. Its persistent watches may then miss
-/// events, so the limit must exceed the events of closing a large session (a million ephemeral znodes).
+/// events. So the limit must exceed the size of the events that are sent when a session with a million ephemeral znodes
+/// closes.
 pub const EVENTS_MAX: usize = 128 << 20;
 /// The limit on unread watch events for all connections of a reactor. Above it, a connection with a full socket and
 /// more than an equal share is closed. Above twice the limit, the socket need not be full.
@@ -138,7 +139,7 @@ pub struct Settings {
     pub large: Arc<LargeRequests>,
     /// Which metrics provider is configured.
     pub provider: Provider,
-    /// The configuration of top talkers; `None` disables them.
+    /// The configuration of the statistics on the busiest clients and paths (top talkers); `None` disables them.
     pub talkers: Option<talkers::Settings>,
     /// `audit.enable`.
     pub audit: bool,
@@ -207,8 +208,9 @@ pub struct Reactor {
     pub(crate) has_key_scheme: bool,
     /// `watchCatchUp.skipReceived`.
     pub(crate) skips_received: bool,
-    /// The driver queues heavy connections and follows [`Reactor::needs_step`]. The reactor can then give other
-    /// connections short iterations, and spread a large batch of watch events over several iterations.
+    /// Whether the driver serves heavy connections (see `work.rs`) last, and runs another iteration whenever
+    /// [`Reactor::needs_step`] is true. The reactor can then give other connections short iterations, and spread a
+    /// large batch of watch events over several iterations.
     pub(crate) is_scheduled: bool,
     pub(crate) linearizable: Linearizable,
     /// Whether `stmk` is enabled. Otherwise it is refused without waiting for its argument.

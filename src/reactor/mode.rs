@@ -41,7 +41,7 @@ impl Mode {
     }
 
     /// The highest zxid that a connecting client may have seen, if the tree is at `applied` (MONOTONE). A server
-    /// without a database is at -1, which refuses every client.
+    /// without a database has the zxid -1, and so refuses every client.
     pub(super) fn seen_zxid_max(&self, applied: Zxid) -> Zxid {
         if applied < Zxid::ZERO { applied } else { applied.max(self.epoch_start) }
     }

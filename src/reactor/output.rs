@@ -19,12 +19,12 @@ impl Buffer {
 }
 
 impl Connection {
-    /// Appends a reply that has only a header, with at least the zxid floor. Returns its length.
+    /// Appends a reply that has only a header, and returns its length. Its zxid is raised to `Handshake::zxid_floor`.
     pub(super) fn reply(&mut self, xid: i32, zxid: i64, error: ErrorCode) -> usize {
         self.output.reply(xid, zxid.max(self.handshake.zxid_floor()), error)
     }
 
-    /// Appends a reply that the member core has encoded, and raises its zxid to the connection's floor (MONOTONE).
+    /// Appends a reply that the member core has encoded, and raises its zxid to `Handshake::zxid_floor` (MONOTONE).
     pub(super) fn put_reply(&mut self, reply: &[u8]) {
         if self.handshake.zxid_floor() == 0 || reply.is_empty() || matches!(self.state, State::Closing) {
             return self.put(reply);
@@ -57,7 +57,8 @@ impl Reactor {
         let is_paused = self.mode.is_paused();
         if let Some(connection) = self.connections.get_mut(number) {
             connection.is_disconnected = true;
-            // By the end of a pause, the session may have moved to another member.
+            // Drop the remaining writes if requests are paused for an election: by its end, the session may have moved
+            // to another member.
             if connection.waits_in_pause(is_paused) || connection.input.len() > self.settings.frame_max + LANE_BYTES_MAX
             {
                 connection.state = State::Closing;

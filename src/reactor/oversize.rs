@@ -36,7 +36,8 @@ impl Verdict {
             _ if !has_session => Verdict::Close,
             None if length <= limits.set_watches.max(limits.discarded) => Verdict::AwaitHeader,
             Some(op) if is_set_watches(op) && length <= limits.set_watches => Verdict::Accept,
-            // A client would not notice that these have failed, and would continue without its watches or its identity.
+            // A client would not notice that one of these requests has failed, and would continue without its watches
+            // or its identity.
             Some(OpCode::SET_WATCHES | OpCode::SET_WATCHES2 | OpCode::AUTH | OpCode::SASL) => Verdict::Close,
             Some(_) if (size_of::<Header>()..=limits.discarded).contains(&length) => Verdict::Discard,
             _ => Verdict::Close,

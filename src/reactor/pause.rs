@@ -1,12 +1,14 @@
-//! Pauses the requests of held connections while the member has no leader, because the tree may contain uncommitted
-//! transactions. A little input is still read, so that the driver notices when a client disconnects.
+//! While the member has no leader, it may keep its clients connected (`member/hold.rs`). Their requests are then
+//! paused, because the tree may contain uncommitted transactions. A little input is still read, so that the driver
+//! notices when a client disconnects.
 
 use super::connection::{Connection, State};
 use super::{Listings, Reactor, Turn};
 
 impl Reactor {
-    /// `changes` is how often the reactors have been paused or resumed. The caller holds the tree's read lock from
-    /// before it reads that number until [`Reactor::run`] has returned.
+    /// Applies any pause or resumption since the last call. `changes` is how often the reactors have been paused or
+    /// resumed. The caller holds the tree's read lock from before it reads that number until [`Reactor::run`] has
+    /// returned.
     #[inline]
     pub(crate) fn set_pause_changes(&mut self, changes: u64, turn: &mut Turn) {
         if self.mode.update_pause(changes) {

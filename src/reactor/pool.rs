@@ -74,7 +74,7 @@ impl Pool {
     }
 }
 
-/// Up to this many clients, a backlog has its full limit.
+/// With at most this many slow clients, [`Backlog::limit`] is not reduced.
 const FEW: usize = 4;
 
 /// The bytes that are buffered for slow clients, and the number of those clients.
@@ -82,7 +82,8 @@ const FEW: usize = 4;
 pub(super) struct Backlog {
     pub bytes: usize,
     pub clients: usize,
-    /// The most clients since the backlog was last empty. Closing some must not raise the limit for the rest.
+    /// The most clients since the backlog was last empty. The limit depends on this number, so that disconnecting some
+    /// clients does not raise it for the rest.
     peak: usize,
     /// The limit has been exceeded since the backlog was last empty.
     overrun: bool,

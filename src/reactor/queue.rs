@@ -38,7 +38,8 @@ fn reply_bytes(tree: &Tree, dialect: Dialect, op: OpCode, body: &[u8], identitie
     match op {
         _ if dialect.is_keeper_read(op) => keeper::reply_bytes(tree, op, body, ESTIMATED_MAX).unwrap_or(ANY_SIZE),
         OpCode::MULTI_READ | OpCode::GET_EPHEMERALS => ANY_SIZE,
-        // Must not be carried, because only the reactor can switch the dialect.
+        // No write may carry this read of a virtual `/keeper` znode, because only the reactor can switch the connection
+        // to Keeper's dialect.
         OpCode::GET_DATA if keeper::discovered_name(op, body).is_some() && node().is_none() => ANY_SIZE,
         OpCode::GET_DATA => node().map_or(0, |node| node.data_len()),
         OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => match node().map_or(&[][..], |node| node.children()) {
@@ -50,7 +51,8 @@ fn reply_bytes(tree: &Tree, dialect: Dialect, op: OpCode, body: &[u8], identitie
             list => list.iter().map(|acl| identity_bytes(std::slice::from_ref(&acl.id))).sum(),
         },
         OpCode::WHO_AM_I => identity_bytes(identities),
-        // Must not be carried, because only the reactor can run the catch-up of persistent watches.
+        // No write may carry this request, because only the reactor can replay the events that persistent watches have
+        // missed.
         OpCode::SET_WATCHES2 => ANY_SIZE,
         OpCode::SET_WATCHES => EVENT_GROWTH * body.len(),
         _ => body.len(),
@@ -75,7 +77,7 @@ pub struct WaitingRead {
     /// The estimated size of its reply.
     reply_bytes: usize,
     pub(super) dialect: Dialect,
-    /// Set when a write carries the read.
+    /// The limits with which the member core executes a multiRead. They are set when a write carries the read.
     pub(super) multi_read: MultiReadLimits,
 }
 
@@ -99,7 +101,7 @@ pub(super) struct PendingWrite {
     pub charge: LargeCharge,
     /// The request, if the audit log needs it.
     pub audited: Option<Box<Audited>>,
-    /// The path prefix under which the top-talkers ledger counts the write.
+    /// The path prefix under which `top_talkers.rs` counts the write.
     pub prefix: Option<Place>,
     /// The path, if the log of slow requests or large replies may need it.
     pub path: Option<CompactString>,
@@ -124,7 +126,8 @@ pub(super) struct RequestQueue {
     /// The number of writes and barriers in `entries`.
     writes_in_flight: usize,
     write_work: usize,
-    /// The size of the largest write since none was in flight. The reply to a later read may grow by that much.
+    /// The size of the largest write since the connection last had no write in flight. The reply to a later read may
+    /// grow by that much.
     largest_write: usize,
     read_bytes: usize,
     /// The estimated reply size of each carried read, oldest first.

@@ -1,6 +1,6 @@
 //! The read operations. Each looks up a znode, checks its ACL, encodes the reply and returns the watch to register.
-//! They are pure functions of the tree at one zxid, so the reactor and the member core, which executes the reads that a
-//! write carries, run the same code.
+//! They are pure functions of the tree at one zxid, so the reactor and the member core, which executes the reads that
+//! are submitted with a later write (see `queue.rs`), run the same code.
 
 mod keeper;
 
@@ -25,7 +25,7 @@ use std::cell::Cell;
 /// Stands for a null path, which Apache ZooKeeper's watch tables accept like any other. It matches no znode.
 pub(super) const NULL_PATH: &str = "\u{0}\u{fffe}null";
 
-/// The longest reply to getEphemerals, unless longer requests are allowed. It can be far larger than the data in the
+/// The longest reply to getEphemerals, unless `field_max` is higher. The reply can be far larger than the data in the
 /// tree, because it repeats a long parent path. A client accepts 1 MB by default.
 const REPLY_MAX: usize = 16 << 20;
 /// getEphemerals sorts up to this many paths. The protocol promises no order, and sorting would dominate a long list.
@@ -113,7 +113,7 @@ pub fn execute(
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MultiReadLimits {
     ops_max: usize,
-    /// Counts the data, and the child names with their length prefixes.
+    /// The limit on a reply's bytes of znode data and child names, including the names' length prefixes.
     bytes_max: usize,
 }
 
@@ -209,7 +209,8 @@ pub(super) fn execute_within(
         return (Progress::Done, work);
     }
     if let Err(failure) = result {
-        // An exists on a missing znode fails but still sets its watch. A failed setWatches keeps those set so far.
+        // An exists on a missing znode fails but still sets its watch. A failed setWatches keeps the watches that it
+        // has set so far.
         if request.op != OpCode::EXISTS && !is_set_watches {
             actions.truncate(before);
         }
@@ -299,7 +300,7 @@ impl<'a> Read<'_, 'a> {
         self.fits(bytes).map_err(|_| Failure::TooLarge(usize::MAX))
     }
 
-    /// Checks a reply that is built of any number of parts, and has this size so far.
+    /// Checks the size so far of a reply that can have any number of parts, against the limits on a whole reply.
     fn may_grow(&self, bytes: usize) -> Result<(), Failure> {
         if bytes > self.request.field_max.max(REPLY_MAX) {
             return Err(ErrorCode::BAD_ARGUMENTS.into());
@@ -363,7 +364,8 @@ impl<'a> Read<'_, 'a> {
     }
 
     fn put_ephemerals(&self, prefix: &str, out: &mut Vec<u8>) -> Result<(), Failure> {
-        // All paths in one buffer; siblings share the walk to the root.
+        // All paths are built in one buffer. Consecutive siblings reuse their parent's path, which takes a walk to the
+        // root to compute.
         let (mut text, mut paths) = (String::new(), Vec::new());
         let mut parent = (NodeId::ROOT, String::new());
         for id in self.tree.ephemerals(self.request.session) {
@@ -552,7 +554,8 @@ impl<'a> Read<'_, 'a> {
                 if !parts.is_empty() || !self.is_multi_of_writes() {
                     return Err(Failure::Decode);
                 }
-                // Apache ZooKeeper decodes the writes and fails at the first, so an empty result follows the error.
+                // Apache ZooKeeper decodes a multiRead that consists of writes, and fails at the first operation. Its
+                // reply has the error code and then an empty list of results.
                 MULTI_END.encode(out);
                 return Err(Failure::Midway);
             }

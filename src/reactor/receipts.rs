@@ -1,11 +1,12 @@
-//! Infers up to which zxid a client that only listens has received its watch events. Must not depend on which watches
-//! it has.
+//! Infers up to which zxid a client that sends only pings has received its watch events. Must not depend on which
+//! watches it has.
 //!
 //! Clients ignore the zxids of pings and events, and acknowledge nothing. But a client that receives nothing
 //! disconnects after two thirds of its session timeout, in which it pings at most twice. So if it sends [`PINGS`] more
-//! pings after a ping's reply, it has received that reply, and all events up to its zxid (WATCH-3). Pings are counted
-//! because a stalled link or a frozen process can delay them, but cannot add any. A slow link keeps a client alive with
-//! old bytes, so the count starts only when a link of [`BYTES_PER_MS`] would have delivered the reply.
+//! pings after a ping's reply, it has received that reply, and all events up to its zxid (WATCH-3). The rule counts
+//! pings instead of time, because a stalled link or a frozen process can delay them, but cannot add any. On a slow
+//! link, earlier output that is still arriving keeps the client from timing out, so the count starts only when a link
+//! of [`BYTES_PER_MS`] would have delivered the reply.
 
 use super::connection::{Connection, State};
 use crate::wire::proto::{OpCode, Zxid};
@@ -68,7 +69,8 @@ impl Receipts {
 }
 
 impl Connection {
-    /// A ping has arrived, and the tree is at `zxid`. The connection `is_subscriber` if it has a persistent watch.
+    /// Records a ping that arrives while the tree is at `zxid`. `is_subscriber` is true if the connection has a
+    /// persistent watch.
     pub(super) fn pinged(&mut self, zxid: Zxid, is_subscriber: bool, now_ms: i64) {
         let State::Open { touch, .. } = &self.state else { return };
         self.receipts.update_drain_time(now_ms);

@@ -81,8 +81,9 @@ impl Reactor {
     pub(super) fn flush_events(&mut self, turn: &mut Turn) {
         let queue = &mut self.send_queue;
         let added = std::mem::take(&mut queue.added);
-        // Writers on other reactors and servers do not wait for this queue. Once it is long, it must not grow any
-        // further, or clients would be closed for events that they were never offered.
+        // Writers on other reactors and servers do not wait for this queue. So once it is long, each iteration sends at
+        // least as many bytes as it has added. Otherwise clients would be disconnected for unread events that the
+        // server never tried to send.
         let is_long = queue.bytes - added > self.limits.pool(Resource::Output).max;
         let (mut due, mut work) = (if is_long { added } else { 0 }, 0);
         while (work < ITERATION_WORK || due > 0 || !self.is_scheduled)

@@ -17,7 +17,8 @@ use crate::wire::proto::{OpCode, Zxid};
 
 /// An event takes at most this many times the bytes that its path takes in the request.
 pub(super) const EVENT_GROWTH: usize = 8;
-/// A parent with an exhausted sequence counter and more children than this is assumed to have changed.
+/// Once a parent's sequence counter is exhausted, its pzxid does not show new children, so their czxids are examined.
+/// With more children than this, the child watch fires without that check.
 const EXAMINED_CHILDREN_MAX: usize = 1_000;
 
 pub(super) fn is_set_watches(op: OpCode) -> bool {
@@ -44,7 +45,7 @@ impl List {
     }
 }
 
-/// In the order of the request. The last two are in setWatches2 only.
+/// The lists of paths in the order of the request. Only setWatches2 has the last two.
 const LISTS: [List; 5] = [List::Data, List::Exist, List::Child, List::Persistent, List::Recursive];
 
 /// How far a request has been processed.
@@ -60,7 +61,7 @@ pub(super) struct Cursor {
     /// Whether the request has persistent watches whose catch-up has not ended.
     is_behind: bool,
     catch_up: Option<CatchUp>,
-    /// For each path, whether the catch-up has used up its one-time watch.
+    /// For each path, whether the catch-up has already triggered its one-time watch.
     fired: Vec<bool>,
     /// The number of paths processed.
     position: usize,
@@ -99,8 +100,8 @@ impl Cursor {
         Ok(Cursor { since, lists, left: None, at: size_of::<i64>(), is_behind, catch_up: None, fired, position: 0 })
     }
 
-    /// Runs a batch of the catch-up, if one is due. Returns how it has ended, and its work. [`Cursor::run`] follows the
-    /// last one.
+    /// Runs a batch of the catch-up, if one is due. Returns how it has ended, and its work. Call [`Cursor::run`] after
+    /// the last batch.
     pub(super) fn catch_up(
         &mut self,
         tree: &Tree,
@@ -113,7 +114,8 @@ impl Cursor {
         if !std::mem::take(&mut self.is_behind) {
             return (End::Complete, 0);
         }
-        // A client that has had no reply has missed nothing, and must not get the whole history.
+        // A client that reports the zxid 0 has received no reply yet. It has missed nothing, and must not get the
+        // events of the whole history.
         let Some(restored) = restored(request).filter(|_| self.since > 0) else {
             batch.counts.incomplete += 1;
             return (End::Incomplete, 0);
@@ -134,7 +136,7 @@ impl Cursor {
 
     /// Processes paths until the request ends or `work_max` is used. A null list or path fails the request, but the
     /// paths before it keep their effect. Events carry zxid -1. As in ZooKeeper 3.9.7, an event for a node that the
-    /// client may not read is dropped, and its watch is used up.
+    /// client may not read is dropped, and its watch is not registered again.
     pub(super) fn run(
         &mut self,
         tree: &Tree,

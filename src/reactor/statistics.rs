@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 
 /// Bytes of a reply frame in front of its record: length, xid, zxid and error.
 pub(super) const HEADER: usize = 20;
-/// Bytes of an encoded `Stat`. Apache ZooKeeper adds them to every read of a namespace
+/// Bytes of an encoded `Stat`. Apache ZooKeeper adds them to the per-namespace read metric for every read
 /// (`DataTree.STAT_OVERHEAD_BYTES`).
 const STAT: usize = 68;
 

@@ -1,5 +1,5 @@
-//! Records the load of each client in the top-talkers ledger. `telemetry::talkers` defines the figures and their
-//! accuracy.
+//! Records the load of each client in the top-talkers ledger, the statistics that show the busiest clients and paths.
+//! `telemetry::talkers` defines the figures and their accuracy.
 
 use super::{Connection, HEADER, Number, Reactor, WaitingRead};
 use crate::telemetry::talkers::{Ledger, Place, Settings, Tally, path_bytes};
@@ -28,7 +28,7 @@ impl TopTalkers {
         if names.is_empty() { self.anyone.clone() } else { names.join(",").into() }
     }
 
-    /// Moves a connection's tally into the ledger.
+    /// Adds the load that a connection has counted since the last call to the ledger.
     pub(super) fn collect(&mut self, connection: &mut Connection) {
         let Some(ledger) = &mut self.ledger else { return };
         let tally = std::mem::take(&mut connection.tally);
@@ -60,7 +60,8 @@ impl TopTalkers {
         }
     }
 
-    /// Counts the reads that a write carries, except refused requests, which were counted on arrival.
+    /// Counts the reads that are submitted to the member core with a write, except refused requests, which were counted
+    /// on arrival.
     pub(super) fn reads_carried(&mut self, reads: &[WaitingRead]) {
         for read in reads.iter().filter(|read| read.refused.is_none()) {
             self.request_received(read.op, &read.body, read.body.len());

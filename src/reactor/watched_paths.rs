@@ -5,19 +5,20 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use std::sync::Arc;
 
-/// Tables of paths are split, so that growing or listing one shard is a short pause.
+/// The number of shards of a table of paths. Growing or listing one shard blocks the reactor only briefly.
 pub(crate) const WATCH_SHARDS: usize = 256;
 /// A connection's set is split when it reaches this many paths, and merged again when it falls to a quarter.
 const SPLIT_PATHS: usize = 4096;
 
-/// The shard of a path's hash. A hash table uses the lowest and the highest bits itself.
+/// The shard of a path's hash. It depends on the middle bits, because the hash table within a shard uses the lowest and
+/// the highest ones.
 ///
 /// The first shard gets twice as many paths as the last. Shards of equal size would all have to grow at the same
 /// moment.
 pub(crate) fn watch_shard(hash: u64) -> usize {
     const ONE: u64 = 1 << 16;
     let x = (hash >> 32) % ONE;
-    // (x² + 2x) / 3 maps the unit interval onto itself, and its slope doubles on the way.
+    // (x² + 2x) / 3 maps the unit interval onto itself, and its slope at 1 is twice its slope at 0.
     (x * (x + 2 * ONE) * WATCH_SHARDS as u64 / (3 * ONE * ONE)) as usize
 }
 
@@ -33,7 +34,7 @@ type Table = HashTable<(u64, Arc<str>)>;
 /// The hashes and paths of a set, shard by shard.
 pub(super) type IntoPaths = std::iter::Flatten<std::iter::Chain<std::iter::Once<Table>, std::vec::IntoIter<Table>>>;
 
-/// A set of paths with their hashes. Paths are compared by address.
+/// A set of paths with their hashes. Paths are compared by pointer, not by content.
 #[derive(Debug, Default)]
 pub(super) struct WatchedPaths {
     /// Holds the paths while `shards` is empty.

@@ -76,14 +76,14 @@ impl WatcherType {
 }
 
 /// The hashes of the ancestors of a path and of the path itself, each with its length. Each hash continues from the one
-/// before, because the client decides how deep a path is. All reactors of a process compute the same hashes; clients
-/// cannot predict them.
+/// before, so that the time stays linear even if a client sends a very deep path. All reactors of a process compute the
+/// same hashes; clients cannot predict them.
 pub(super) fn prefixes(path: &str) -> impl Iterator<Item = (usize, u64)> {
     let mut hasher = FoldHasher::with_seed(0, SharedSeed::global_random());
     // Makes the state random. With a state of zero, the hash would ignore the length of a path, and paths that begin
     // with zero bytes would collide.
     hasher.write(b"watched path");
-    // The root keeps its slash; every other prefix ends in front of one.
+    // The root's prefix is `/`. Every other ancestor ends just before a slash.
     let slashes = path.bytes().enumerate().skip(2).filter(|(_, byte)| *byte == b'/').map(|(at, _)| at);
     let ends = (path.len() > 1 && path.starts_with('/')).then_some(1).into_iter().chain(slashes).chain([path.len()]);
     ends.scan((0, hasher), |(start, hasher), end| {
@@ -319,7 +319,7 @@ impl Watches {
         self.shards[watch_shard(hash)].find(hash, |watched| watched.hash == hash && *watched.path == *path)
     }
 
-    /// Changes the data and child modes of a connection at a path. Every count is kept here.
+    /// Changes the data and child modes of a connection at a path. Also updates all counters that depend on the modes.
     fn update(&mut self, number: Number, path: &str, hash: u64, change: impl FnOnce((u8, u8)) -> (u8, u8)) {
         let shard = &mut self.shards[watch_shard(hash)];
         let new = || Watched { hash, path: path.into(), data: Watchers::None, child: Watchers::None, recursive: 0 };
@@ -346,7 +346,7 @@ impl Watches {
         if before.0 == 0 && after.0 != 0 {
             self.data_paths.entry(number).or_default();
         }
-        // A closed connection has neither of these entries.
+        // A closed connection has no entry in `data_paths` or `by_connection`.
         if let Some(paths) = self.data_paths.get_mut(&number) {
             recount(paths, |(data, _)| data != 0);
         }
@@ -372,12 +372,12 @@ impl Watches {
         self.by_connection.is_empty()
     }
 
-    /// Watches in both tables, as `watch_count` counts.
+    /// The number of data watches and child watches, for the metric `watch_count`.
     pub fn count(&self) -> usize {
         self.data_count + self.child_count
     }
 
-    /// Data watches, as `wchs` counts.
+    /// The number of data watches, which `wchs` reports.
     pub(crate) fn data_count(&self) -> usize {
         self.data_count
     }

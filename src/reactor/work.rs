@@ -1,6 +1,7 @@
-//! Work: the one measure that bounds how long a client keeps the others waiting. One unit is one byte copied, about a
-//! nanosecond. It is counted and never timed, so the reactor stays deterministic. A read is charged after it ran; a
-//! write is estimated before it is submitted, because it runs elsewhere.
+//! *Work* is an estimate of processing time, by which the reactor limits how long one client delays the others. One
+//! unit is the cost of copying one byte, about a nanosecond. Work is computed without a clock, so the reactor stays
+//! deterministic. A read's work is counted after the read has run. A write's work is estimated before it is submitted,
+//! because the member core executes it.
 
 use super::watches::Watches;
 use crate::wire::jute::{Decode, DecodeError, Reader};
@@ -11,10 +12,11 @@ use crate::wire::proto::records::MultiHeader;
 
 /// The work after which the next request waits for another iteration. An iteration holds the tree's read lock.
 pub(crate) const ITERATION_WORK: usize = 512 << 10;
-/// The lower budget for a connection that is not known to be heavy. Many of them may become readable at once, and each
-/// gets an iteration before the next client does.
+/// The budget that replaces [`ITERATION_WORK`] for a connection that is not known to be heavy (see [`HEAVY_WORK`]). It
+/// is low because many such connections may become readable at once, and another client waits until each has had an
+/// iteration.
 const PROBE_WORK: usize = 8 << 10;
-/// The system calls of an iteration.
+/// The cost of the system calls of an iteration.
 pub(super) const SOCKET_WORK: usize = 16 << 10;
 /// A connection that uses this much in one iteration, or leaves requests for the next, is *heavy*: the driver serves it
 /// after the other connections.
@@ -23,17 +25,20 @@ pub(super) const HEAVY_WORK: usize = 64 << 10;
 pub(super) const HEAVY_MS: i64 = 1_000;
 /// The fixed cost of a request.
 pub(super) const REQUEST_WORK: usize = 128;
-/// Visiting a node, or sending an event.
+/// The cost of visiting a znode, or of sending an event.
 pub(super) const NODE_WORK: usize = 64;
-/// Adding or removing a watch.
+/// The cost of adding or removing a watch.
 pub(super) const WATCH_WORK: usize = 512;
-/// Finding and deleting one descendant in a removeRecursive.
+/// The cost of finding and deleting one descendant in a removeRecursive.
 const REMOVAL_WORK: usize = 4 << 10;
-/// A byte of a write that is not node data: paths and ACLs are decoded, validated and hashed several times.
+/// The cost of each byte of a write that is not node data: paths and ACLs are decoded, validated and hashed several
+/// times.
 const STRUCTURE_WORK: usize = 32;
-/// This many bytes are not charged: the path and ACL of an ordinary write, which `globalOutstandingLimit` bounds.
+/// This many bytes of each write are exempt from [`STRUCTURE_WORK`]. They cover the path and ACL of an ordinary write,
+/// and `globalOutstandingLimit` already bounds the number of such writes.
 const STRUCTURE_FREE: usize = 128;
-/// Up to this many connections with persistent watches, the events of a write cost less than estimating them.
+/// With at most this many connections with persistent watches, a write's watch events are not estimated, because the
+/// estimate would cost more than sending them.
 const SUBSCRIBERS_FREE: usize = 16;
 /// Up to this many bytes of identities, the expansion of an ACL's `auth` entries is negligible.
 const IDENTITY_BYTES_FREE: usize = 256;
@@ -136,7 +141,7 @@ struct Estimate<'a> {
     data: usize,
     expansion: usize,
     events: usize,
-    /// The most that the removeRecursive operations may delete. Only the leader knows how many there are.
+    /// The most descendants that the removeRecursive operations may delete. Only the leader knows how many there are.
     descendants: usize,
 }
 
@@ -180,7 +185,8 @@ impl Estimate<'_> {
                 self.expansion += if scheme == Some(b"auth") { self.auth_bytes } else { 0 };
             }
         }
-        // The flags, the version or the limit, and what follows it.
+        // Skip the last int (the create flags, the version or the limit of removeRecursive), and any TTL or stat after
+        // it.
         let rest = match op {
             OpCode::CREATE_TTL => 8,
             OpCode::CHECK_STAT => STAT_BYTES,

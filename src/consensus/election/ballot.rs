@@ -65,7 +65,7 @@ pub(super) struct Ballots {
 
 impl Ballots {
     /// Starts a new round. Keeps the votes of servers that have a leader, and this server's last vote, which may have
-    /// elected one.
+    /// helped to elect a leader.
     pub fn next_round(&mut self, own: Vote) {
         self.received.clear();
         self.before = Some(Ballot::looking(own));

@@ -224,8 +224,8 @@ fn a_server_unaware_of_its_promotion_joins_the_round_of_the_voters() {
 
 #[test]
 fn servers_that_do_not_know_each_other_as_voters_do_not_answer_without_end() {
-    // Server 4 is in a later round. Server 1 acts as a Java server that does not list 4, and answers every
-    // notification.
+    // Server 4 is in a later round. Server 1 acts as a Java server whose configuration lacks server 4, so it answers
+    // every notification.
     let (mut four, mut out) = (election(4, &[1, 2, 3, 4]), Vec::new());
     (0..2).for_each(|_| four.look(Zxid(7), 1, 0, &mut out));
     let behind = notification(PeerState::Looking, 1, 7, 1, 1);
@@ -246,8 +246,8 @@ fn servers_that_do_not_know_each_other_as_voters_do_not_answer_without_end() {
     assert_eq!(sent(&out), []);
 }
 
-/// After a leader crash, the better follower may enter LOOKING first, while the other still discards votes. Waiting for
-/// the resend would cost 200 ms.
+/// After a leader crash, the follower with the better vote may enter LOOKING first, while the other still discards
+/// votes. Waiting for the resend would cost 200 ms.
 #[test]
 fn a_newly_looking_server_is_sent_a_better_vote_at_once() {
     let (mut two, mut out) = (election(2, &[1, 2, 3]), Vec::new());
@@ -717,7 +717,7 @@ proptest! {
     }
 }
 
-/// Otherwise a third server would never see that a quorum follows the leader.
+/// If the promoted observer still reported OBSERVING, a third server would never see that a quorum follows the leader.
 #[test]
 fn a_promoted_observer_reports_following() {
     let (mut two, mut out) = (election(2, &[1]), Vec::new());

@@ -1,5 +1,6 @@
 //! Fast Leader Election. LOOKING servers exchange votes and adopt any better vote. A server decides when a quorum
-//! agrees and no better vote arrives within a short wait. A server that has a leader answers LOOKING servers with it.
+//! agrees and no better vote arrives within a short wait. A server that has a leader answers LOOKING servers with its
+//! vote for that leader.
 
 use super::ballot::{Ballot, Ballots, is_as_long, is_better};
 use super::membership::{Compared, Membership};
@@ -11,14 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How long to wait for a better vote once a quorum agrees (`FastLeaderElection.finalizeWait`).
 const FINALIZE_WAIT_MS: i64 = 200;
-/// How long a leader that has handed over votes for its successor, ms.
+/// How long a leader that has stepped down for a chosen successor votes for that successor, in ms.
 const NOMINATION_MS: i64 = 1_000;
-/// The limit on unlisted servers that are notified when a leader is elected. Further ones must resend their
-/// notification. Also limits the reported configuration differences.
+/// The most servers outside the configuration that are notified when a leader is elected. Any others learn of the
+/// leader when they resend their notification. Also the most servers whose different configuration is reported.
 const NON_VOTERS_MAX: usize = 64;
 
-/// A member that has a leader parses the configuration in a vote only if it exceeds its own by at most this many bytes.
-/// It could only log the difference, and parsing delays its pings and writes.
+/// A member that has a leader parses the configuration in a vote only if that text is at most this many bytes longer
+/// than the member's own. Such a member would only log the difference, and parsing a long text delays its pings and
+/// writes.
 const COMPARED_EXCESS_MAX: usize = 4 << 10;
 
 /// The limit on servers whose last answered vote is recorded.
@@ -62,8 +64,8 @@ pub enum Output {
     Differs(ServerId, String),
     /// A voter that elected this leader is LOOKING again (`Leader.reportLookingSid`).
     Deserted(ServerId),
-    /// A voter is LOOKING while this server leads by a hand-over. That voter joins only once the leader has a quorum
-    /// without it.
+    /// A voter is LOOKING while this server leads as the designated leader of a reconfiguration, without an election.
+    /// That voter joins only after other voters have given this leader a quorum.
     Unaware(ServerId),
 }
 
@@ -99,9 +101,10 @@ pub struct Election {
     search: Option<Search>,
     /// The previous role has ended, and the next election has not started.
     is_between_roles: bool,
-    /// The LOOKING notifications that arrived in that interval. A Java server may not resend its vote for a minute.
+    /// The LOOKING notifications that arrived while `is_between_roles` was set. They are kept because a Java server may
+    /// not resend its vote for a minute.
     missed: BTreeMap<ServerId, Notification>,
-    /// While leading: the voters that elected this server, or `None` after a hand-over.
+    /// While leading: the voters that elected this server, or `None` if a reconfiguration designated it.
     electors: Option<BTreeSet<ServerId>>,
     /// The non-voters that sent a notification while there was no leader. They are notified after every later election,
     /// because their next resend may be a minute away and a leader may not last that long.
@@ -198,7 +201,8 @@ impl Election {
         }
     }
 
-    /// Reports that the role has ended, or ends an election. Notifications are not answered until the next one starts.
+    /// Reports that this server's role has ended, and cancels any running election. Notifications are not answered
+    /// until the next election starts.
     pub fn rest(&mut self) {
         (self.search, self.is_between_roles) = (None, true);
     }
@@ -212,8 +216,8 @@ impl Election {
         search.proposal = search.initial;
         if let Some((leader, _)) = search.nominee.filter(|(_, until_ms)| now_ms < *until_ms) {
             // Claim a longer log for the nominee, because among equal logs the highest id would win. This is safe: in
-            // discovery the leader checks its followers' logs. The claim must also exceed the start of the epoch, with
-            // which a follower votes after a SNAP sync in an idle epoch.
+            // discovery the leader checks its followers' logs. The claimed zxid must also exceed the start of the epoch
+            // (counter 0), because a follower votes with that zxid after a SNAP sync in an epoch without transactions.
             let last = search.initial.zxid.max(Zxid(search.initial.epoch << 32));
             search.proposal = Vote { leader, zxid: last.next(), ..search.initial };
         }
@@ -334,7 +338,8 @@ impl Election {
         let proposal = search.proposal;
         if search.final_at_ms.is_some_and(|at| now_ms >= at) {
             if !self.membership.is_voter(self.me) {
-                // The voters may need this server's vote, under a proposed configuration that it has not received.
+                // A proposed configuration that this server has not received may make it a voter, so the voters may
+                // need its vote.
                 self.notify_voters(out);
             }
             return self.decide(proposal, out);
@@ -410,8 +415,8 @@ impl Election {
                 }
                 return;
             }
-            // A non-voter adopts the voters' round, even a lower one. They may need its vote, under a proposed
-            // configuration that it has not received.
+            // A non-voter adopts the voters' round, even a lower one. A proposed configuration that it has not received
+            // may make it a voter, so they may need its vote.
             self.begin(notification.vote.round.max(0), now_ms);
         }
         // A Java server that follows a designated leader reports the round -1.
@@ -428,8 +433,9 @@ impl Election {
         }
     }
 
-    /// Handles a notification from an observer or an unlisted server, whose vote does not count. Java replies even
-    /// while LOOKING, which starts an endless exchange with the observer. This server replies once it has a leader.
+    /// Handles a notification from an observer or a server outside the configuration, whose vote does not count. Java
+    /// replies even while LOOKING, which starts an endless exchange with the observer. This server replies once it has
+    /// a leader.
     fn on_non_voter(&mut self, from: ServerId, vote: Vote, now_ms: i64, out: &mut Vec<Output>) {
         if self.search.is_none() && !self.is_between_roles {
             if !self.should_answer(from, vote, now_ms) {

@@ -93,7 +93,8 @@ impl Membership {
 
     /// Whether a server may be a candidate in this round. Odd rounds exclude the voters that the proposed configuration
     /// adds, because a server that has not seen the proposal cannot follow them. Even rounds include them, because one
-    /// of them may have the longest log. A Java server in that position never votes for itself.
+    /// of them may have the longest log. A Java server that votes only in the proposed configuration never votes for
+    /// itself.
     pub fn may_stand(&self, id: ServerId, round: i64) -> bool {
         round % 2 == 0 || self.votes_now(id) || !self.is_voter(id)
     }
@@ -136,8 +137,8 @@ impl Membership {
     }
 }
 
-/// Parses a configuration from another server. It must have a participant: a Java server that receives one without
-/// stops taking part in elections.
+/// Parses a configuration from another server. It must have a participant: a Java server that receives a configuration
+/// without participants stops taking part in elections.
 fn parse(text: &[u8]) -> Result<Ensemble, Flaw> {
     let text = std::str::from_utf8(text).map_err(|_| Flaw::Unreadable("it is not valid UTF-8".into()))?;
     Ensemble::parse_text(text, false, true)

@@ -54,8 +54,8 @@ pub struct Notification {
 }
 
 impl Notification {
-    /// A notification in the newest format. `config` must have a participant: a Java server that receives one without
-    /// stops taking part in elections.
+    /// A notification in the newest format. `config` must have a participant: a Java server that receives a
+    /// configuration without participants stops taking part in elections.
     pub fn new(state: PeerState, vote: Vote, config: &str) -> Self {
         Notification { state, vote, version: VERSION, config: config.as_bytes().to_vec() }
     }

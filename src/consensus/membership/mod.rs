@@ -59,7 +59,7 @@ pub enum Consequence {
     Nothing,
     /// The role ends now.
     Ends,
-    /// The leader steps down once its learners have received the designated leader.
+    /// The leader steps down once its learners have been told which server is the designated leader.
     EndsBehindLearners,
 }
 
@@ -130,8 +130,8 @@ impl<D: Disk> Membership<D> {
             self.last_seen = next;
             return self.save_and_clean_up();
         }
-        // A start may refuse configuration files that are older than the data directory's copy. So when the version
-        // decreases, write that copy first.
+        // A server may refuse to start if its configuration files have a lower version than the membership in its data
+        // directory. So when the version decreases, update the data directory first.
         if next.version < self.last_seen.version {
             self.last_seen = next.clone();
             self.save()?;
@@ -176,7 +176,7 @@ impl<D: Disk> Membership<D> {
     }
 
     /// Makes the files that were read at startup durable. The previous process may have been killed between a rename
-    /// and its fsync, and a configuration is not written again before it is acknowledged.
+    /// and its fsync, and this process may acknowledge a configuration in those files without writing it again.
     pub fn start(&self) -> Result<(), StoreError> {
         if let Some(directory) = self.file.as_deref().filter(|_| self.enabled).map(folder_of)
             && let Err(error) = self.disk.sync_dir(&directory)
@@ -199,7 +199,7 @@ impl<D: Disk> Membership<D> {
     }
 
     /// Saves the state, and removes the `.next` file if nothing is proposed. A crash right after the rewrite of zoo.cfg
-    /// leaves one.
+    /// leaves a stale `.next` file.
     fn save_and_clean_up(&self) -> Result<(), StoreError> {
         self.save()?;
         let Some(file) = self.file.as_ref().filter(|_| self.enabled && !self.is_pending()) else { return Ok(()) };
@@ -373,8 +373,8 @@ mod tests {
         assert!(disk.is_file(Path::new("/etc/zoo.cfg.dynamic.next")));
     }
 
-    /// The leader may crash right after proposing. Otherwise this server would require quorums of a configuration that
-    /// no other server has, until the next reconfiguration.
+    /// The leader may crash right after proposing. If it kept the proposal, this server would require quorums of a
+    /// configuration that no other server has, until the next reconfiguration.
     #[test]
     fn an_unlogged_proposal_is_withdrawn_before_an_election() {
         let disk = SimDisk::new(1);
@@ -390,8 +390,8 @@ mod tests {
         assert!(!membership.is_pending() && !disk.is_file(next), "a snapshot has replaced the log that had it");
     }
 
-    /// The lost proposal has overwritten the logged one in the `.next` file. Without this rule, the server would elect
-    /// with the configuration that preceded both.
+    /// The lost proposal has overwritten the logged one in the `.next` file. Unless the server restored the logged one,
+    /// its next election would use the configuration that preceded both.
     #[test]
     fn a_lost_proposal_leaves_the_configuration_that_the_log_holds() {
         let disk = SimDisk::new(1);
@@ -476,7 +476,8 @@ mod tests {
         assert_eq!(membership.active().version, 6);
     }
 
-    /// Otherwise the next leader would report a reconfiguration in progress for its whole epoch.
+    /// If the outdated proposal counted, the next leader would report a reconfiguration in progress for its whole
+    /// epoch.
     #[test]
     fn an_outdated_proposal_is_ignored() {
         let active = parsed(&format!("{TWO}version=5"));

@@ -17,7 +17,8 @@ impl<D> Membership<D> {
 
     /// The configuration that was proposed last, or the active one if none is pending.
     pub fn last_seen(&self) -> &Ensemble {
-        // `last_seen` can be older than `active`, after a crash or from a leader that had not seen the active one.
+        // `last_seen` can be older than `active`, after a crash or if it came from a leader that had not seen the
+        // active configuration.
         if self.is_pending() { &self.last_seen } else { &self.active }
     }
 
@@ -68,7 +69,8 @@ impl<D> Membership<D> {
         self.proposes_transaction() && found > self.active.version
     }
 
-    /// The first leader gives an unversioned configuration the first zxid of its epoch, which is no transaction.
+    /// Whether a proposed configuration is pending that comes from a reconfig transaction. A version with the counter 0
+    /// does not: it is the start of an epoch, which the first leader assigns to a configuration without a version.
     fn proposes_transaction(&self) -> bool {
         self.is_pending() && self.last_seen.version as u32 > 0
     }
@@ -86,9 +88,10 @@ impl<D> Membership<D> {
     /// The replacement for the proposed configuration, if its transaction is lost. The history ends at `last`, and
     /// `in_tree` is the configuration in its tree.
     ///
-    /// A proposal after `last` was never acknowledged here; a member that has it proposes it again. An earlier one that
-    /// the tree lacks was in a log that a snapshot has replaced. A configuration in the tree still counts for quorums,
-    /// whether it is active here or not.
+    /// The transaction is lost in two cases. If its zxid is above `last`, this server never acknowledged it, and a
+    /// member that has it will propose it again. If its zxid is not above `last` but the tree lacks it, it was in a log
+    /// that a snapshot has replaced. The replacement is the newer of the tree's configuration and the active one,
+    /// because the tree's configuration counts for quorums even before it is active here.
     pub(crate) fn after_loss(&self, last: i64, in_tree: Option<&[u8]>) -> Option<Ensemble> {
         let (proposed, in_tree) = (self.last_seen.version, in_tree.and_then(|text| parse(text).ok()));
         let is_in_tree = in_tree.as_ref().is_some_and(|in_tree| in_tree.version >= proposed);

@@ -12,7 +12,8 @@ use std::path::PathBuf;
 
 /// An empty file in `version-2` that makes the next start use the configured server list. That start removes it.
 pub(crate) const RESET_FILE: &str = "resetMembership";
-/// The version up to which memberships in the data were overridden. The log and the snapshots still hold them.
+/// The file that records the highest membership version that the configured server list has overridden. Later starts
+/// need it, because the log and the snapshots still hold the overridden memberships.
 const OVERRIDDEN_FILE: &str = "membershipOverridden";
 /// The files in `version-2` that a start needs to choose the membership.
 pub(crate) const STATE_FILES: [&str; 2] = [super::saved::FILE, OVERRIDDEN_FILE];
@@ -79,7 +80,8 @@ pub(crate) fn effective_config<D: Disk + Clone>(
     }
     let is_safe = match config.is_quorum() {
         true => held.filter(|held| held.version > configured.version).all(|held| quorums_intersect(config, held)),
-        // A snapshot that was restored into a standalone server does not make it a member.
+        // Data without a `currentEpoch` is not a member's, even if it was restored from an ensemble's snapshot. A
+        // standalone server may start with it.
         false => config.more.my_id.is_none() || read_epoch(disk, dirs, EpochFile::Current)?.is_none(),
     };
     match is_safe {
@@ -88,7 +90,8 @@ pub(crate) fn effective_config<D: Disk + Clone>(
     }
 }
 
-/// The newest membership that a reconfiguration has left in the data, unless an operator has overridden it. For tools.
+/// The newest membership that a reconfiguration has left in the data, unless an operator has overridden it. The
+/// operator's tools use this.
 pub(crate) fn reconfigured(
     disk: &impl Disk,
     dirs: &Dirs,
@@ -109,13 +112,15 @@ pub(crate) fn damaged_membership(disk: &impl Disk, dirs: &Dirs) -> Option<PathBu
     matches!(read_text(disk, &path), Ok(Some(text)) if Saved::parse(&text).is_none()).then_some(path)
 }
 
-/// A version with counter 0 comes from no reconfig transaction: a leader gave it to a list from the files.
+/// Whether a reconfig transaction created this configuration. If the counter of its version is 0, a leader has only
+/// assigned the start of its epoch to the server list in the configuration files.
 pub(crate) fn is_from_reconfig(ensemble: &Ensemble) -> bool {
     ensemble.version as u32 > 0
 }
 
-/// Whether the configured list has the voters of `held`, whatever their addresses. A server that waits for
-/// `reconfig -add` also lists itself, and a majority of one more voter still overlaps every majority of `held`.
+/// Whether the configured list has the voters of `held`, whatever their addresses. A server that waits for `reconfig
+/// -add` also lists itself. That is safe, because with one additional voter every majority still overlaps every
+/// majority of `held`.
 fn quorums_intersect(config: &Config, held: &Ensemble) -> bool {
     let mut configured = config.more.ensemble.clone();
     configured.members.retain(|id, _| Some(*id) != config.more.my_id || held.members.contains_key(id));

@@ -17,7 +17,7 @@ pub enum Next {
         /// True for a SNAP permit, false for a DIFF permit.
         by_copy: bool,
     },
-    /// Wait briefly, because the tree has not applied enough for the snapshot yet.
+    /// Wait briefly, because the tree has not yet applied all committed transactions that the snapshot must contain.
     Pause,
     /// Send these packets.
     Send(Vec<Packet>),
@@ -33,8 +33,8 @@ pub enum Next {
     },
     /// Send this SNAP packet, and then a snapshot that is started now or later.
     Copy(Packet),
-    /// The learner has joined the broadcast. Send the DIFF or TRUNC packet, if there is one, and then the outputs of
-    /// the join.
+    /// The learner has joined the broadcast. Send the DIFF or TRUNC packet, if there is one, and then the packets that
+    /// the `join` callback of [`CatchUp::next`] has produced.
     Joined(Plan, Option<Packet>),
 }
 
@@ -71,10 +71,10 @@ impl CatchUp {
         self.reached
     }
 
-    /// Returns the next step for a learner that `lacks` this after [`CatchUp::reached`]. `newest` is the last
-    /// transaction in the tree, `tree` is the tree's zxid, and `decided` is the last committed zxid. `join` adds the
-    /// learner to the broadcast. It must see the same history as `lacks`, or the learner could have fallen behind
-    /// again.
+    /// Returns the next step of the sync. `lacks` is the data that the learner is missing after [`CatchUp::reached`].
+    /// `newest` is the last transaction in the tree, `tree` is the tree's zxid, and `decided` is the last committed
+    /// zxid. `join` adds the learner to the broadcast. It must see the same history as `lacks`, or the learner could
+    /// have fallen behind again.
     pub fn next(
         &mut self,
         lacks: Lacks,
@@ -99,7 +99,8 @@ impl CatchUp {
                 self.stage = Stage::SnapPermit(None);
                 Next::Turn { by_copy: true }
             }
-            // Reading the log files needs a permit too. Plan only after the wait, during which the history may advance.
+            // Reading the log files needs a permit too. Decide what to send only once the permit is granted, because
+            // more transactions may commit meanwhile.
             (Stage::New, _) => {
                 self.stage = Stage::DiffPermit;
                 Next::Turn { by_copy: false }

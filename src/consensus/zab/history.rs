@@ -48,7 +48,7 @@ pub struct History {
     /// The last applied transaction, or the zxid that was loaded from disk. [`History::begin_epoch`] does not change
     /// it.
     newest: Zxid,
-    /// The zxid that the log must reach next, and since when. See [`History::stuck`].
+    /// The zxid that the log must reach next, and the time at which that target was set. See [`History::stuck`].
     log_target: Option<(Zxid, i64)>,
     applies_ahead: bool,
 }
@@ -94,7 +94,7 @@ impl History {
         self.applies_ahead = is_allowed;
     }
 
-    /// The end of the log, if transactions after it are applied.
+    /// The last logged zxid, if the tree has already applied later transactions.
     pub(crate) fn logged_if_behind(&self) -> Option<Zxid> {
         (self.logged < self.applied).then_some(self.logged)
     }
@@ -160,8 +160,9 @@ impl History {
     }
 
     /// Detects a stalled log, and returns the last logged zxid in that case. The log is stalled if it takes longer than
-    /// `timeout_ms` to reach its target: the next transaction, or on a leader the last commit at the time the target
-    /// was set, for which the leader's own clients wait. Call this periodically.
+    /// `timeout_ms` to reach a target zxid. The target is the next unlogged transaction. On a leader it is at least the
+    /// last zxid that was committed when the target was set, because the leader's own clients wait until that zxid is
+    /// logged. Call this periodically.
     pub fn stuck(&mut self, now_ms: i64, timeout_ms: i64) -> Option<Zxid> {
         self.log_target = match self.log_target {
             Some((log_target, since)) if self.logged < log_target => Some((log_target, since)),
@@ -375,7 +376,8 @@ mod tests {
         );
     }
 
-    /// A Java learner would keep the first transaction of that epoch, which was never committed.
+    /// After a TRUNC to the start of an epoch, a Java learner would keep the first transaction of that epoch, which was
+    /// never committed.
     #[test]
     fn trunc_never_targets_the_start_of_an_epoch() {
         let mut history = History::new(z(3, 0), 500);

@@ -350,7 +350,7 @@ fn an_observer_syncs_with_a_follower_and_receives_commits() {
     assert_eq!(follower.take(), ["Join { link: 7, member: 9, peer: Zxid(0x100000001) }"]);
     let plan = follower.learner.join_observer(7, z(1, 1), Bytes::from_static(b"config"), &mut follower.out);
     assert_eq!(plan, Some(Plan::Diff { from: z(1, 1), to: z(2, 1) }));
-    // The second is committed, and not on this disk yet; the third is not committed.
+    // The second transaction is committed, but not on this follower's disk yet. The third is not committed.
     let packets = ["2 0x200000001", "4 0x200000001", "2 0x200000002", "4 0x200000002", "10 0x200000000"];
     assert_eq!(follower.take(), packets.map(|packet| format!("send {packet} to 7")));
     follower.receive(kind::COMMIT, z(2, 3), None).unwrap();
@@ -429,7 +429,7 @@ fn an_observer_receives_session_moved_for_a_moved_session() {
     }
 }
 
-/// The leader cannot detect this on an observer, which sends no ACKs.
+/// The leader cannot detect a hanging disk on an observer, which sends no ACKs.
 #[test]
 fn a_learner_whose_disk_hangs_ends_its_role() {
     let mut follower = Follower::serving();

@@ -11,7 +11,7 @@ use crate::disk::fs::{Disk, read_small, replace_small};
 
 /// The read limit, which exceeds the length of any valid epoch.
 const LENGTH_MAX: usize = 64;
-/// The valid epochs: those that can be incremented without overflow. -1 is that of a member without a database.
+/// The valid epochs: those that can be incremented without overflow. A member without a database has the epoch -1.
 pub(crate) const EPOCHS: std::ops::Range<i64> = -1..i32::MAX as i64;
 
 /// One of the two epoch files.

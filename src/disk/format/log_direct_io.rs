@@ -75,7 +75,8 @@ impl<D: Disk> PageWriter<D> {
         Ok(())
     }
 
-    /// Writes repeat the last partial page. At any other offset, they would overwrite acknowledged records.
+    /// Each write rewrites the last partial page from the copy in `buffer`. If `end` did not match the length of that
+    /// copy, the write would overwrite acknowledged records.
     fn assert_appends_at(&self, end: u64) {
         let held = self.held as u64;
         assert!(

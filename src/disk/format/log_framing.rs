@@ -109,8 +109,8 @@ fn valid_record_length<R: io::Read>(input: &mut ReadBuffer<R>, body_max: usize) 
     Ok(whole.then_some(total))
 }
 
-/// Whether a sector that overlaps `from..end` reads as padding, from `from` on. A sector that was not written holds
-/// padding from its start, or from the end of the last synced record in it.
+/// Whether a sector that overlaps `from..end` may never have reached the disk: its bytes at or after `from` are all
+/// padding. Earlier bytes are ignored, because such a sector can still hold records from an earlier fsync.
 pub(super) fn lacks_sector<F: DiskFile>(file: &F, mut from: u64, end: u64) -> io::Result<bool> {
     let mut buffer = [0; SECTOR as usize];
     while from < end {

@@ -72,7 +72,7 @@ pub struct LogEnd {
     pub what: String,
     /// The number of valid records after this position, which are not read.
     pub records_behind: u64,
-    /// True if an interrupted write explains it, and nothing shows that it had been synced.
+    /// True if an interrupted write explains the invalid record, and nothing shows that the record had been fsynced.
     pub unsynced: bool,
     /// True if Apache ZooKeeper refuses to start with this log.
     pub blocks_original: bool,
@@ -97,9 +97,10 @@ pub struct LogReader<D: Disk> {
     last_end: Option<(PathBuf, u64)>,
     empty_tail: Option<PathBuf>,
     backwards: u64,
-    /// Read before the logs are listed, so that it is not ahead of them while a server writes.
+    /// The content of `durableZxid`. It is read before the logs are listed, so that it names no transaction in a log
+    /// that a running server creates after the listing.
     watermark: Watermark,
-    /// The transaction in the watermark, if the logs are a copy that ends before it.
+    /// The last durable zxid in `watermark`, if the logs were copied before that transaction was written.
     unreached: Option<Zxid>,
     /// The latest timestamp of the records seen.
     time_ms: i64,
@@ -194,7 +195,8 @@ impl<D: Disk> LogReader<D> {
         self.time_ms
     }
 
-    /// After the last record: the transaction in `durableZxid`, if the logs are a copy that ends before it.
+    /// The last durable zxid in `durableZxid`, if the logs were copied before that transaction was written. It is known
+    /// only after the last record has been read.
     pub(crate) fn unreached(&self) -> Option<Zxid> {
         self.unreached
     }

@@ -154,8 +154,8 @@ impl<D: Disk> LogScan<D> {
     }
 
     /// Whether a sector between `offset` and the records after it reads as padding, and these records are close enough
-    /// to have been unsynced. That is necessary for a torn tail, but not sufficient: the data of a record may contain
-    /// zeros.
+    /// to `offset` to have been waiting for the same fsync. That is necessary for a torn tail, but not sufficient: the
+    /// data of a record may contain zeros.
     pub fn power_cut(&self, offset: u64, behind: &Behind, body_max: usize) -> Result<bool, StoreError> {
         let near = behind.end - offset <= UNSYNCED_MAX + 2 * body_max as u64;
         Ok(near && self.lost_sector(offset, behind.first)?)

@@ -90,7 +90,7 @@ pub struct LogWriter<D: Disk> {
     last: Option<Zxid>,
     /// The latest timestamp of the records appended.
     time_ms: i64,
-    /// Whether the watermark and sync marks are written.
+    /// Whether the writer records how far the log is durable: see [`super::watermark`] and [`super::sync_mark`].
     marks: bool,
     poisoned: Option<String>,
     stats: LogStats,
@@ -127,7 +127,8 @@ impl<D: Disk> LogWriter<D> {
         }
     }
 
-    /// A log without watermark and sync marks, for backups, whose manifest states where they end.
+    /// Creates a writer that writes neither `durableZxid` nor sync marks. Backups use it, because their manifest
+    /// already states where the logs end.
     pub(crate) fn unmarked(disk: &D, dirs: &Dirs, options: LogOptions) -> Self {
         let mut writer = LogWriter::new(disk, dirs, options);
         writer.marks = false;
@@ -323,7 +324,7 @@ impl<D: Disk> Current<D> {
         }
     }
 
-    /// To be called when everything written has been synced.
+    /// Records the last written transaction in `durableZxid`. All written records must have been fsynced.
     fn raise_watermark(&mut self, dirs: &Dirs) {
         if let (Some(watermark), Some(last)) = (&mut self.watermark, self.last) {
             watermark.raise(dirs, last);

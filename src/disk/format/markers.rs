@@ -1,9 +1,10 @@
-//! Stores the state record and the last committed transaction, in files that Apache ZooKeeper ignores. `member`
-//! interprets them; this module must not depend on it. [`super::state_json`] has the encoding.
+//! Stores the state record ([`MemberState`] and [`FileNotes`]) and the last committed transaction in files that Apache
+//! ZooKeeper ignores. `member` interprets them; this module must not depend on it. [`super::state_json`] has the
+//! encoding.
 //!
-//! `memberState` is replaced atomically, and takes precedence over its copy unless it is damaged. `memberState.copy`,
-//! beside the logs, holds the sector of `committedZxid` and then the record. It is overwritten in place, which costs
-//! one fsync.
+//! The record is stored twice. `memberState` is replaced atomically, and takes precedence unless it is damaged.
+//! `memberState.copy`, in the log directory, holds the 512 bytes of `committedZxid` followed by the record. That file
+//! is overwritten in place, which costs only one fsync.
 
 pub use super::member_state::{Committed, Markers, MemberState, Phase};
 pub use super::state_json::FileNotes;
@@ -20,16 +21,16 @@ use std::path::{Path, PathBuf};
 pub const STATE: &str = "memberState";
 pub const STATE_COPY: &str = "memberState.copy";
 pub const COMMITTED: &str = "committedZxid";
-/// [`Phase::Replacing`] for a release that reads version 1 of the record. It is written before the first data file is
-/// renamed, and applies until there is a current epoch again.
+/// The marker file that signals [`Phase::Replacing`] to an earlier release, which reads only version 1 of the record.
+/// It is written before the first data file is renamed, and applies until `currentEpoch` is positive again.
 pub const DATA_LOST: &str = "dataLost";
-/// [`Phase::Chosen`] for a release that reads version 1 of the record.
+/// The marker file that signals [`Phase::Chosen`] to an earlier release, which reads only version 1 of the record.
 pub const FORCE_ELECTION: &str = "forceElection";
 /// Exists while `oxkeeper recover` replaces files.
 pub const RECOVERY_JOURNAL: &str = "unfinished-recovery.json";
-/// The subdirectory in which a server saves its state from memory.
+/// The subdirectory in which a server that has lost data files writes new ones from its state in memory.
 pub const RESCUE_STAGING: &str = "rescue.tmp";
-/// Exists in [`RESCUE_STAGING`] while those files replace the data.
+/// Exists in [`RESCUE_STAGING`] while the files of that subdirectory replace the data files.
 pub const RESCUE_JOURNAL: &str = "journal.json";
 /// The files of this module. They describe the data beside them, and become invalid when that data is replaced.
 pub const MARKERS: [&str; 5] = [STATE, COMMITTED, STATE_COPY, DATA_LOST, FORCE_ELECTION];
@@ -43,7 +44,7 @@ pub struct Damage {
     pub what: String,
 }
 
-/// All that the files of this module say, and their condition.
+/// The decoded content of the files in [`MARKERS`], and any damage that was found in them.
 #[derive(Debug, Clone, Default)]
 pub struct Record {
     pub markers: Markers,
@@ -51,7 +52,8 @@ pub struct Record {
     pub damage: Vec<Damage>,
     /// There was a record, and neither copy is usable. A member is then [`Phase::Rejoining`].
     pub is_lost: bool,
-    /// A copy is missing, damaged, of an earlier version or behind. A crash can cause that too.
+    /// One of the record's two copies is missing, damaged, in an earlier format or older than the other. This does not
+    /// prove damage, because a crash between the two writes also leaves the copies different.
     pub needs_rewrite: bool,
     /// `committedZxid` is from before Apache ZooKeeper used the directory.
     has_outdated_committed: bool,
@@ -59,7 +61,8 @@ pub struct Record {
 }
 
 impl Markers {
-    /// Reads the best copy of the record, unless it is out of date.
+    /// Reads the record from `memberState`, or from its copy if that file is unusable. The record is ignored if the
+    /// epoch files show that another server, such as Apache ZooKeeper, has used the directory since.
     pub fn read(disk: &impl Disk, dirs: &Dirs) -> Markers {
         Record::read(disk, dirs).markers
     }
@@ -94,7 +97,7 @@ impl Record {
         record
     }
 
-    /// Chooses between the copies.
+    /// Reads `memberState` and `committedZxid`. Falls back to `memberState.copy` if either is unusable.
     fn read_copies(disk: &impl Disk, dirs: &Dirs) -> Record {
         let mut damage = Vec::new();
         let first = read_file(disk, dirs.snapshots.join(STATE), &mut damage, decode_state);
@@ -154,7 +157,7 @@ impl Record {
 
     fn write_copy(&self, disk: &impl Disk, dirs: &Dirs, sector: &str, record: &str) -> Result<(), StoreError> {
         // Write nothing if the log directory is missing or is not the recorded one, so that the next start still
-        // detects that.
+        // detects the missing or changed directory.
         if !disk.is_dir(&dirs.logs) || self.moved_log_dir(dirs).is_some() {
             return Ok(());
         }
@@ -221,7 +224,7 @@ fn overwrite(file: &impl DiskFile, text: &str) -> io::Result<()> {
     file.write_all_at(&bytes, 0).and_then(|()| file.sync_data())
 }
 
-/// Replaces the member's part of the record durably.
+/// Replaces the [`MemberState`] in the record durably, and keeps the [`FileNotes`].
 pub fn write_member_state(disk: &impl Disk, dirs: &Dirs, state: &MemberState) -> Result<(), StoreError> {
     let mut record = Record::read(disk, dirs);
     record.markers.state = Some(state.clone());
@@ -240,8 +243,9 @@ pub fn create_committed(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError>
 /// Overwrites `committedZxid` and its copy in place. Only its creation is fsynced, because an older value still names
 /// a committed transaction.
 pub fn write_committed(disk: &impl Disk, dirs: &Dirs, committed: &Committed) -> Result<(), StoreError> {
-    // Once a snapshot covers the first transaction of an epoch, only this file identifies that epoch. So the first
-    // write that names a new lineage entry is fsynced.
+    // An epoch's entry in the lineage (see `crate::lineage`) has a hash of its first transaction. Once a snapshot
+    // covers that transaction, recovery finds the hash only in this file. So the first write with a new entry is
+    // fsynced.
     let is_new = committed.entry.is_some_and(|entry| {
         !read_small(disk, &dirs.snapshots.join(COMMITTED), SECTOR).is_ok_and(|sector| names_entry(&sector, entry))
     });
@@ -288,8 +292,8 @@ pub fn end_forced_election(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreErr
     remove_if_present(disk, dirs, FORCE_ELECTION)
 }
 
-/// Fails during an unfinished save from memory. The directories may then hold the files of two histories, which only a
-/// server start can separate.
+/// Fails if a server has not finished replacing its data files with those in [`RESCUE_STAGING`]. The directories may
+/// then hold the files of two histories, which only a server start can separate.
 pub fn refuse_unfinished_rescue(disk: &impl Disk, dirs: &Dirs) -> Result<(), StoreError> {
     let path = dirs.snapshots.join(RESCUE_STAGING);
     if !disk.is_file(&path.join(RESCUE_JOURNAL)) {

@@ -9,27 +9,33 @@ use std::ops::RangeInclusive;
 /// The state record. A change is durable before the member acts on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberState {
-    /// The member that last synchronized these files. On any other member they are a copy.
+    /// The id of the member that last synchronized these files with a leader. A member with another id knows from it
+    /// that the directory was copied.
     pub server_id: Option<i64>,
-    /// The values of `acceptedEpoch` before and after its next update. A higher value shows that Apache ZooKeeper has
-    /// used the directory since; the record and `committedZxid` are then out of date.
+    /// The values of `acceptedEpoch` before and after its next update. A value above this range in the `acceptedEpoch`
+    /// file shows that Apache ZooKeeper has used the directory since; the record and `committedZxid` are then out of
+    /// date.
     pub accepted: RangeInclusive<i64>,
-    /// The value of `currentEpoch`, saved after that file and before the ACK of NEWLEADER.
+    /// The value of `currentEpoch`. It is recorded here after the `currentEpoch` file is written, and before the ACK of
+    /// NEWLEADER.
     pub current: Option<i64>,
     pub phase: Phase,
-    /// The lineage of the data when the record was saved. It may lag behind the log, or be ahead of it during a sync.
+    /// The lineage of the data (its epochs, each with an identifying hash) when the record was saved. It may lag behind
+    /// the log, or be ahead of it during a sync.
     pub lineage: Lineage,
-    /// The member once had the transactions up to this zxid. It is incomplete while its data ends earlier.
+    /// The member once had the transactions up to this zxid. While its data ends earlier, it counts as a member that
+    /// has lost transactions.
     pub acknowledged: i64,
     /// The last transaction before a standalone server was started on the directory; -1 if it found no database.
     pub standalone_after: Option<i64>,
-    /// Up to this zxid, the standalone server's clients have changed no znode. Its snapshots do not show that.
+    /// Up to this zxid, the standalone server's clients have changed no znode. This is recorded because it cannot be
+    /// derived from a snapshot.
     pub standalone_idle_until: i64,
-    /// The zxid and the leader of a logged digest that did not fit the tree. That leader may have been wrong, so a start
-    /// that meets this mismatch again lets a quorum decide, and does not take it for damage. The leader is -1 if
-    /// it is not known.
+    /// The zxid of a logged transaction whose digest did not match this member's tree, and the id of the leader that
+    /// sent it, or -1 if unknown. That leader's tree may have been the wrong one. So if recovery finds the mismatch
+    /// again, it does not report damage, and a quorum decides which tree is right.
     pub disputed: Option<(i64, i64)>,
-    /// The server lists under which a leader may be serving.
+    /// The server lists with which a leader may still be serving. A new leader needs a quorum of each.
     pub server_lists: Vec<String>,
     /// The voters with which this member has had no contact since they were first listed.
     pub never_seen: Vec<i64>,
@@ -42,7 +48,8 @@ pub enum Phase {
     Settled,
     /// The member had no data, has not finished its first sync, and has seen no sign that the ensemble exists.
     Founding,
-    /// The ensemble exists, and the member may lack what it has acknowledged until it has finished a sync.
+    /// The ensemble exists, and the member may lack transactions that it has acknowledged until it has synchronized
+    /// with a leader.
     Rejoining,
     /// The files are being replaced for this reason, and must not be loaded.
     Replacing(String),
@@ -87,14 +94,15 @@ impl MemberState {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Committed {
     pub zxid: i64,
-    /// How many top-level znodes had ever been created. With `nodes`, it stands in for the lineage that a Java leader
-    /// does not send.
+    /// How many top-level znodes had ever been created. A Java leader sends no lineage, so this count and `nodes` are
+    /// used to check that its data has the same history.
     pub creations: i32,
     /// The czxid and the ctime of up to [`Committed::NODES_MAX`] top-level znodes.
     pub nodes: Vec<(i64, i64)>,
     /// Whether `nodes` lists all top-level znodes.
     pub is_complete: bool,
-    /// A leader of a later epoch lacked this transaction. Its successors lack it too, although their zxids are higher.
+    /// A leader of a later epoch lacked this transaction. The leaders that continue that leader's history lack the
+    /// transaction too, although their zxids are higher.
     pub is_lost_elsewhere: bool,
     /// The entry of the lineage that ends with this transaction.
     #[serde(default)]
@@ -123,7 +131,8 @@ impl Markers {
     }
 
     /// The value for [`MemberState::disputed`], if a leader's wrong digest may explain a mismatch in the log at `zxid`.
-    /// That is also so if the member stopped before it had compared that transaction of its last leader.
+    /// That is the case if a dispute is recorded for the same or a later epoch. It is also the case if the transaction
+    /// came from the member's last leader, and the member stopped before it had checked the digest.
     pub(crate) fn dispute_at(&self, zxid: Zxid) -> Option<(i64, i64)> {
         let state = self.state.as_ref()?;
         let is_uncompared =

@@ -1,8 +1,8 @@
 //! Keeps servers out of a data directory until `oxkeeper restore` has moved the snapshot into place.
 //!
-//! Apache ZooKeeper ignores unknown files and would create an empty database. The placeholder therefore has the name
-//! and the ending of a snapshot, but other content: `FileSnap.deserialize` then fails, because no candidate is valid.
-//! Beside a real snapshot, it has no effect on any server.
+//! Apache ZooKeeper ignores unknown files and would create an empty database. The placeholder therefore has the file
+//! name and the last five bytes of a snapshot, but other content: `FileSnap.deserialize` then fails, because no
+//! candidate is valid. Beside a real snapshot, it has no effect on any server.
 
 use crate::disk::fs::Disk;
 use crate::disk::fs::dirs::Dirs;

@@ -58,7 +58,8 @@ pub struct BadSnapshot {
     pub why: String,
 }
 
-/// Reads the snapshot of `zxid` from the uncompressed `source` into `restore`, which must be clear.
+/// Reads the snapshot of `zxid` from the uncompressed `source` into `restore`, on which [`Restore::clear`] must have
+/// been called.
 pub fn read_snapshot<R: Read>(
     source: R,
     zxid: Zxid,

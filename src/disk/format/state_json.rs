@@ -1,7 +1,8 @@
 //! The bytes of `memberState` and `committedZxid`: one line of JSON, and one with its CRC-32. Must not access a file;
 //! [`super::markers`] does.
 //!
-//! Version 1 of `memberState` has no version number. Version 2 keeps its fields, so that an earlier release reads it.
+//! Version 1 of `memberState` has no version number. Version 2 keeps all fields of version 1, so that an earlier
+//! release can still read the file.
 
 use super::member_state::{Committed, MemberState, Phase};
 use crate::lineage::Lineage;
@@ -13,14 +14,17 @@ const VERSION: u64 = 2;
 /// `committedZxid` is rewritten in place, so it must fit into one sector.
 pub(super) const SECTOR: usize = 512;
 
-/// What the record says about the data files. Storage maintains this part, on a standalone server too.
+/// The part of `memberState` that describes the data files. `disk::procedures` maintains it, also on a standalone
+/// server.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileNotes {
     /// The directory of the transaction logs, if it is not that of the snapshots.
     pub log_dir: Option<String>,
-    /// The snapshots of unfinished SNAP syncs: a checksummed copy of `incomplete-copy`.
+    /// The zxids of the snapshots of unfinished SNAP syncs. The file `incomplete-copy` lists them too, but has no
+    /// checksum.
     pub incomplete: Vec<i64>,
-    /// A fuzzy snapshot that a start has accepted without the logs that complete it.
+    /// The zxid of a fuzzy snapshot that recovery has accepted although the logs lack transactions that the snapshot
+    /// contains in part.
     pub fuzzy: Option<i64>,
 }
 
@@ -59,7 +63,8 @@ struct Member {
 impl From<Version1> for MemberState {
     fn from(old: Version1) -> Self {
         let Version1 { accepted, server_lists, never_seen, had_data, standalone_after, is_joining } = old;
-        // Version 1 does not set `had_data` during a repair, but an earlier accepted epoch shows it.
+        // Version 1 does not set `had_data` during a repair, but an accepted epoch above 0 shows that the member had
+        // data.
         let phase = match (had_data, is_joining) {
             (false, false) => Phase::Settled,
             (false, true) if *accepted.start() <= 0 => Phase::Founding,
@@ -115,7 +120,8 @@ pub(super) fn decode_state(bytes: &[u8]) -> Result<(Option<MemberState>, FileNot
     }
 }
 
-/// Exactly one sector. Leaves out the top-level znodes, and then the voters, that do not fit.
+/// Encodes `committed` into exactly one sector. If it is too long, entries are dropped from `nodes` first, and then
+/// from `progress`.
 pub(super) fn encode_committed(committed: &Committed) -> String {
     let mut fitting = committed.clone();
     loop {
@@ -128,7 +134,7 @@ pub(super) fn encode_committed(committed: &Committed) -> String {
     }
 }
 
-/// Whether an encoded [`Committed`] has this entry, with any last transaction.
+/// Whether an encoded [`Committed`] has this lineage entry. The entry's last zxid is not compared.
 pub(super) fn names_entry(bytes: &[u8], entry: crate::lineage::Entry) -> bool {
     let [after, start, id, ..] = <[i64; 5]>::from(entry);
     str::from_utf8(bytes).is_ok_and(|text| text.contains(&format!("[{after},{start},{id},")))

@@ -1,8 +1,9 @@
 //! The sync mark: 16 bytes in the padding of the current log, which state the offset at which the last fsync group
-//! begins. Everything before that offset was durable when the mark was written, so it cannot be part of a torn tail.
+//! begins. An fsync group is the records of one group commit. Everything before that offset was durable when the mark
+//! was written, so it cannot be part of a torn tail.
 //!
-//! The mark is written with its group and costs no system call. The next group overwrites it, and it is truncated when
-//! the log is closed. It occupies the end of a sector and is preceded by at least 12 zero bytes, which Apache ZooKeeper
+//! The mark is written with its group and costs no system call. The next group overwrites it, and closing the log
+//! removes it. The mark occupies the end of a sector and is preceded by at least 12 zero bytes, which Apache ZooKeeper
 //! reads as the end of the log.
 
 use std::io;
@@ -47,7 +48,7 @@ pub(super) fn after(start: u64, end: u64) -> Vec<u8> {
     [&vec![0; (sector_end - end) as usize - LENGTH][..], &encode(start, sector_end)].concat()
 }
 
-/// Where the mark of a group that ends at `end` ends.
+/// The file offset just after the sync mark, for a group whose records end at `end`.
 fn position_after(end: u64) -> u64 {
     (end + (FRAME_HEAD + LENGTH) as u64).next_multiple_of(SECTOR)
 }

@@ -21,7 +21,8 @@ use crate::wire::proto::txn::TxnHeader;
 
 /// The most bytes that a server writes between two fsyncs, not counting the last record.
 pub(super) const UNSYNCED_MAX: u64 = 8 << 20;
-/// Records whose timestamps are further apart were not in the page cache together: Linux writes dirty pages after 30 s.
+/// Records whose timestamps are further apart than this cannot have been unsynced at the same time: Linux writes dirty
+/// pages after 30 s.
 const UNSYNCED_MAX_MS: i64 = 60_000;
 /// Bytes of an implausibly long record that are read at a time.
 const PIECE_BYTES: usize = 64 << 10;
@@ -37,8 +38,8 @@ pub(crate) enum Writer {
     Unsynced,
     /// Apache ZooKeeper or an earlier release, or the log is not the newest.
     Unknown,
-    /// The log is a copy, perhaps of a running server's. Its later parts may have been read after later writes, so a
-    /// sync mark says nothing about the earlier parts.
+    /// The log is a copy, perhaps of a running server's. The server may have written more while the file was being
+    /// copied, so a sync mark does not prove that the copy has all records before the offset that the mark states.
     Copied,
 }
 
@@ -72,7 +73,7 @@ pub(crate) struct Flaw {
     pub what: String,
     /// The number of valid records after the invalid one.
     pub records_behind: u64,
-    /// True if a crash explains it, false if it is damage.
+    /// True if a crash explains the invalid record, false if the log is damaged.
     pub torn: bool,
     /// True if Apache ZooKeeper refuses to read the log.
     pub blocks_apache: bool,
@@ -127,8 +128,9 @@ fn is_valid_body(file: &impl DiskFile, mut offset: u64, end: u64, stored: i64) -
     Ok(i64::from(sum.finish()) == stored)
 }
 
-/// Whether the log is exactly as a write of transactions up to `last` left it: its last fsync group is complete, and is
-/// followed by its own sync mark. The next write would have overwritten that mark, and no damage brings it back.
+/// Whether nothing was written to this file after the transactions up to `last`: its last fsync group is complete, has
+/// no later transaction, and is followed by its own sync mark. A later write would have overwritten that mark, and
+/// damage cannot restore it.
 pub(super) fn ends_with_write<F: DiskFile>(file: &Arc<F>, body_max: usize, last: Zxid) -> io::Result<bool> {
     let Some(start) = sync_mark::find(&**file, 0)? else { return Ok(false) };
     let mut input = ReadBuffer::new(FileStream::new(file.clone(), start), start);
@@ -171,7 +173,8 @@ pub(super) fn examine<F: DiskFile>(file: &Arc<F>, offset: u64, body_max: usize, 
         body_max,
         writer,
     };
-    // A copy may have the mark of a later write. It must be truncated, because the next start no longer sees a copy.
+    // A log that was copied from a running server may have the sync mark of a write whose records it lacks. Such a log
+    // must be truncated now: the next start no longer knows that it is a copy, and would report damage.
     let has_later_mark = sync_mark::find(&**file, offset)?.is_some_and(|durable| durable > offset);
     let was_synced = has_later_mark && writer != Writer::Copied;
     let is_damage = was_synced || evidence.has_other_length()? || evidence.was_closed()?;
@@ -214,7 +217,8 @@ impl<F: DiskFile> Evidence<'_, F> {
             {
                 true
             }
-            // Zeros in the body are no evidence here: the frame is broken, so a sector of the frame must be missing.
+            // Zeros in the body prove nothing here. The length field or the end marker is wrong, so a crash explains
+            // the record only if a sector with one of these fields was lost.
             StopReason::EndOfFile | StopReason::Padding | StopReason::Partial => head_is_lost()?,
             StopReason::NoMark { end, .. } => head_is_lost()? || self.sector_is_lost(end - 1)?,
             StopReason::Checksum { stored, computed, end } => {
@@ -276,8 +280,8 @@ impl<F: DiskFile> Evidence<'_, F> {
 
     /// Whether one changed byte outside the zeroed sectors accounts for a checksum mismatch. The low half of an
     /// Adler-32 gives the size of such a change, and the high half its position. A lost sector can produce the same
-    /// difference by coincidence. So if the writer is known, and the watermark provides better evidence, only a single
-    /// flipped bit counts.
+    /// difference by coincidence. So for a log that Oxkeeper is known to have written, only a single flipped bit
+    /// counts: `durableZxid` provides better evidence for such a log.
     fn one_byte_explains(&self, stored: i64, computed: i64, end: u64) -> io::Result<bool> {
         let is_plausible = |change: u8| change.is_power_of_two() || (change != 0 && !self.writer.is_known());
         let mut changes = (stored ^ computed).to_be_bytes().into_iter().filter(|change| *change != 0);

@@ -1,6 +1,6 @@
-//! The file `durableZxid`, beside the transaction logs, records how far the log is known to be durable. Recovery uses
-//! it to distinguish damage from a torn tail, and to detect a missing or truncated log. Apache ZooKeeper ignores the
-//! file.
+//! The *watermark* is the file `durableZxid`, beside the transaction logs. It records how far the log is known to be
+//! durable. Recovery uses it to distinguish damage from a torn tail, and to detect a missing or truncated log. Apache
+//! ZooKeeper ignores the file.
 //!
 //! The file may lag behind the log, but it is never ahead of it: it is raised after an fsync of the log, and lowered
 //! durably before the log is truncated. It is not synced per commit, so after a power failure it is some seconds old;
@@ -10,7 +10,8 @@
 //! lines in place. A missing or invalid line is ignored.
 //!
 //! In a copy of a running server's directory, or beside a restored backup, the file can be ahead of the log. To detect
-//! that, it records `DiskFile::identity`, which differs in a copy, for itself and for the newest snapshots.
+//! that, the file records its own `DiskFile::identity` and those of the newest snapshots. Copying a file gives it
+//! another identity.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,8 +31,8 @@ use crate::wire::proto::Zxid;
 pub(crate) const WATERMARK: &str = "durableZxid";
 /// A tag of four letters, two numbers of 16 hex digits, a CRC-32 of 8 hex digits, separators and a newline.
 const LINE: usize = 48;
-/// Epoch changes that are remembered; older ones are dropped. With the five other lines, the file has at most 68 lines,
-/// which is all that a reader loads.
+/// The most epoch changes that the file records; older ones are dropped. With the five other lines, the file has at
+/// most 68 lines, which is all that a reader loads.
 const LINKS_MAX: usize = 63;
 /// The second number of the `file` line for a log that was synced at each commit, and has been closed.
 const CLOSED: i64 = 3;
@@ -98,22 +99,23 @@ fn put_hex(digits: &mut [u8], mut value: u64) {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Durable {
     pub zxid: Zxid,
-    /// The latest timestamp of the transactions up to `zxid`. A later one in the log shows that the file is out of
-    /// date.
+    /// The latest timestamp of the transactions up to `zxid`. A later timestamp in the log shows that `durableZxid` is
+    /// out of date.
     pub time_ms: i64,
 }
 
 /// The decoded content of `durableZxid`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Watermark {
-    /// The last durable transaction. `None` also if an epoch file was raised without this file: another
-    /// implementation has then run as a member of the ensemble, and may have truncated the log.
+    /// The last durable transaction. `None` also if an epoch file was raised without an update of `durableZxid`:
+    /// another implementation has then run as a member of the ensemble, and may have truncated the log.
     last: Option<Durable>,
     /// The log that Oxkeeper began last, and whether it syncs each commit there (`forceSync`).
     log: Option<(Zxid, bool)>,
     /// The snapshot that Oxkeeper completed last.
     snapshot: Option<Zxid>,
-    /// The first transaction of an epoch, and the transaction before it. Zxids alone do not show a gap between the two.
+    /// The first transaction of an epoch, and the transaction before it. The counter restarts in each epoch, so without
+    /// this pair recovery could not detect that the end of the earlier epoch is missing.
     links: Vec<(Zxid, Zxid)>,
     origin: Origin,
 }
@@ -121,7 +123,7 @@ pub(crate) struct Watermark {
 /// Whether the watermark is beside the files for which it was written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Origin {
-    /// It is, as far as the file identities show.
+    /// The watermark and the snapshots are the original files, as far as their identities show.
     #[default]
     Original,
     /// The directory was copied while no log was open, so the logs must be complete.
@@ -153,7 +155,7 @@ fn identity<D: Disk>(disk: &D, path: &Path) -> Option<u32> {
     Some(crc32fast::hash(&disk.open(path).ok()?.identity()?.to_be_bytes()))
 }
 
-/// Newest first.
+/// The file identities of the snapshots, newest first.
 fn snapshot_identities<D: Disk>(disk: &D, dirs: &Dirs) -> impl Iterator<Item = Option<u32>> {
     let snapshots = dirs.list_snapshots(disk).unwrap_or_default().into_iter();
     snapshots.map(|snapshot| identity(disk, &dirs.snapshots.join(snapshot.name)))
@@ -195,8 +197,8 @@ impl Watermark {
         }
     }
 
-    /// The last durable transaction, if the logs end before it, at `last`. `time_ms` is the latest timestamp in the
-    /// logs.
+    /// The last durable transaction, if it is later than `last`, where the logs end. `time_ms` is the latest timestamp
+    /// in the logs; if it is later than the watermark's, the watermark is out of date and the result is `None`.
     pub(crate) fn missing_after(&self, last: Zxid, time_ms: i64) -> Option<Zxid> {
         self.last.filter(|durable| last < durable.zxid && time_ms <= durable.time_ms).map(|durable| durable.zxid)
     }
@@ -216,8 +218,9 @@ impl Watermark {
         matches!(self.origin, Origin::Copy | Origin::Replaced)
     }
 
-    /// Whether the newest log is as the write of `last` left it. If later transactions are missing, it is a copy. This
-    /// needs no identities, so it covers the files of earlier releases and files that were overwritten in place.
+    /// Whether nothing was written to the newest log after the transaction `last`. If later transactions are missing,
+    /// the log was then copied before they were written, and is not damaged. This check needs no file identities, so it
+    /// also works for the files of earlier releases and for files that were overwritten in place.
     pub(crate) fn log_ends_with_write<D: Disk>(&self, disk: &D, dirs: &Dirs, last: Zxid) -> bool {
         let file = self.log.and_then(|(first, _)| disk.open(&dirs.log_path(first)).ok());
         file.is_some_and(|file| ends_with_write(&file.into(), ReadOptions::default().body_max, last).unwrap_or(false))
@@ -295,9 +298,9 @@ impl Watermark {
     }
 }
 
-/// The file, held open by the log writer for the lifetime of one log. The first error is logged, and the updates
-/// continue. Stopping them would be safe, but the next epoch change would be recorded with too early a predecessor, and
-/// recovery could miss a gap there.
+/// The file `durableZxid`, held open by the log writer for the lifetime of one log. The first error is logged, and the
+/// updates continue. Stopping them would be safe, but the next epoch change would be recorded with too early a
+/// predecessor, and recovery could miss a gap there.
 pub(crate) struct OpenWatermark<F> {
     file: F,
     /// The first transaction of the log, if each commit is synced.
@@ -316,7 +319,7 @@ impl<F: DiskFile> OpenWatermark<F> {
         watermark.links.extend(before.map(|before| (first, before)));
         let begin = || {
             let Ok(file) = disk.open_write(&path_in(dirs)) else { return watermark.write(disk, dirs) };
-            // The other lines belong to other threads.
+            // Write only the `Log` and `Link` lines, because other threads may be updating the rest.
             Line::Log.write(&file, Some((first.0, i64::from(force_sync))))?;
             file.write_all_at(&watermark.encode_links(), Line::Link.offset())?;
             file.sync_data().map(|()| file)
@@ -404,7 +407,7 @@ fn update<D: Disk>(disk: &D, dirs: &Dirs, line: Line, values: (i64, i64)) {
     }
 }
 
-/// Creates the file, also in place of one that belongs to another user.
+/// Creates the file. An existing one is removed first, because it may belong to another user.
 fn create<D: Disk>(disk: &D, dirs: &Dirs) -> io::Result<D::File> {
     let path = path_in(dirs);
     if disk.is_file(&path) {

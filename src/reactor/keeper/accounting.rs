@@ -13,9 +13,9 @@ use crate::wire::proto::records::MultiHeader;
 /// The header, the stat and the length prefixes of one result.
 const RESULT_BYTES: usize = 9 + STAT_BYTES + 12;
 
-/// An upper bound on a reply, if at most `nodes_max` znodes have to be examined for it. ClickHouse sends the requests
-/// of all its threads on one connection, and a queued read without an estimate would delay all of their writes until it
-/// has been executed.
+/// An upper bound on the size of a read's reply. Returns `None` if more than `nodes_max` znodes would have to be
+/// examined. ClickHouse sends the requests of all its threads on one connection, and a queued read without an estimate
+/// would delay all of their writes until it has been executed.
 pub(in crate::reactor) fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], mut nodes_max: usize) -> Option<usize> {
     let mut bytes = 0;
     for part in operations(op, body) {
@@ -38,7 +38,8 @@ pub(in crate::reactor) fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], mut 
     Some(bytes)
 }
 
-/// How many results in a read's reply a write in flight can enlarge. A multiRead may name the same znode many times.
+/// The number of results in a read's reply that may grow when a pending write is applied. It can exceed 1, because a
+/// multiRead may name the same znode many times.
 pub(in crate::reactor) fn growing_results(dialect: Dialect, op: OpCode, body: &[u8]) -> usize {
     if !dialect.is_keeper_read(op) {
         return 1;

@@ -1,5 +1,6 @@
-//! Keeper's handshakes for 64-bit xids and for trace contexts. Input is translated to stock frames as it arrives, and
-//! output just before it is sent, so that the rest of the reactor knows one framing. Trace contexts are discarded.
+//! Keeper's handshakes for 64-bit xids and for trace contexts. Input is translated to stock (Apache ZooKeeper) frames
+//! as it arrives, and output just before it is sent, so that the rest of the reactor knows one framing. Trace contexts
+//! are discarded.
 
 use crate::reactor::client_log::Topic;
 use crate::reactor::statistics::frames;
@@ -10,9 +11,9 @@ use std::collections::VecDeque;
 
 /// In a ConnectRequest, a flag for compression follows this protocol version.
 const LONG_XIDS_VERSION: i32 = 11;
-/// Flags for 64-bit xids and for compression follow this one.
+/// In a ConnectRequest, flags for 64-bit xids and for compression follow this protocol version.
 const TRACING_VERSION: i32 = 12;
-/// The length that ClickHouse states for each ConnectRequest. It does not count those flags.
+/// The length that ClickHouse states for each ConnectRequest. It does not count the flags after the protocol version.
 const STATED_LENGTH: usize = 45;
 /// A trace context is text: the trace id, the span id, the trace state and the flags.
 const TRACE_LINES: u8 = 4;
@@ -63,14 +64,15 @@ pub(in crate::reactor) struct Framing {
 /// A framing, and the stock form of the ConnectRequest that has asked for it.
 type Negotiated = (Box<Framing>, Vec<u8>);
 
-/// The xid inside the server, and in the transaction. Negative xids are reserved, as for pings and watch events.
+/// Converts a 64-bit xid to the 32-bit xid that the server and the transaction use. A large xid never becomes negative,
+/// because negative xids are reserved, for example for pings and watch events.
 fn shortened(xid: i64) -> i32 {
     i32::try_from(xid).unwrap_or(xid as i32 & i32::MAX)
 }
 
 impl Framing {
     /// Returns `None` for a handshake that keeps the stock framing. It is an error to ask for another framing with
-    /// compression; ClickHouse then connects again without it.
+    /// compression; ClickHouse then connects again without compression.
     pub fn negotiate(frame: &[u8]) -> Result<Option<Negotiated>, &'static str> {
         let mut reader = Reader::unlimited(frame);
         let Ok(version @ (LONG_XIDS_VERSION | TRACING_VERSION)) = reader.int() else { return Ok(None) };
@@ -179,8 +181,8 @@ fn end_request(last: u8, out: &mut Vec<u8>) -> Position {
 }
 
 impl Reactor {
-    /// To be called after input was processed. `is_new` means that this input may have contained the handshake, so that
-    /// the rest of it is not translated yet.
+    /// Closes the connection if the input that was just processed had malformed framing. `is_new` means that this input
+    /// may have contained the handshake. The bytes after the handshake are then translated first.
     pub(in crate::reactor) fn check_framing(&mut self, number: Number, is_new: bool, now_ms: i64, turn: &mut Turn) {
         let Some(connection) = self.connections.active(number) else { return };
         let Some(mut framing) = connection.framing.take() else { return };

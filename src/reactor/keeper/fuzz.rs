@@ -7,8 +7,8 @@ use crate::state::tree::{Outcome, Tree};
 use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{ErrorCode, OpCode, keeper};
 
-/// Sends each piece to a new connection, and returns its output. All writes of a piece are prepared before the first is
-/// applied, so they see each other as outstanding changes.
+/// Opens one connection, sends it the pieces in order, and returns its output. All writes of a piece are prepared
+/// before the first is applied, so they see each other as outstanding changes.
 pub fn run(mut reactor: Reactor, mut engine: Engine, tree: &mut Tree, pieces: &[&[u8]]) -> Vec<u8> {
     reactor.keeper = Some(Extensions::default());
     reactor.answers_oversize = true;

@@ -1,8 +1,8 @@
 //! ClickHouse Keeper's dialect of the client protocol (`keeperExtensions.enabled`).
 //!
-//! A connection speaks the stock protocol until it reads the feature flags below `/keeper`. Those znodes are never
-//! stored, because Java servers would then serve them too. `framing` translates 64-bit xids and trace contexts,
-//! `read::keeper` has the reads, `reply` answers the writes, and `accounting` has the estimates and metrics.
+//! A connection speaks Apache ZooKeeper's (stock) protocol until it reads the feature flags below `/keeper`. Those
+//! znodes are never stored, because Java servers would then serve them too. `framing` translates 64-bit xids and trace
+//! contexts, `read::keeper` has the reads, `reply` answers the writes, and `accounting` has the estimates and metrics.
 
 mod accounting;
 mod framing;
@@ -31,7 +31,8 @@ const fn flag(number: u16) -> u16 {
 const READ_FLAGS: u16 = flag(0) | flag(1) | flag(5) | flag(7) | flag(10) | flag(11) | flag(14);
 /// CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, REMOVE_RECURSIVE, CHECK_STAT and TRY_REMOVE.
 const WRITE_FLAGS: u16 = flag(2) | flag(3) | flag(4) | flag(6) | flag(9);
-/// Stands for FILTERED_LIST and MULTI_READ, for clients that predate the flags.
+/// The content of `/keeper/api_version`. It tells clients that predate the feature flags that FILTERED_LIST and
+/// MULTI_READ are supported.
 const API_VERSION: &str = "2";
 /// ClickHouse accepts no lower `max_request_size`.
 const REQUEST_SIZE_MIN: usize = 1_024;

@@ -1,5 +1,5 @@
-//! Replies to Keeper's writes. The transaction has only stock records, so the opcodes of the results come from the
-//! request.
+//! Replies to Keeper's writes. The transaction has only Apache ZooKeeper's operations, so the opcodes of the results
+//! come from the request.
 
 use crate::reactor::read::{begin_reply, end_reply};
 use crate::reactor::reply::{put_part, put_write_reply};
@@ -10,7 +10,7 @@ use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{ErrorCode, OpCode, keeper};
 
 /// Appends the reply frame of the request that has led to `record`. Only the record shows what has changed, so if the
-/// request `is_audited`, the record follows the frame. The reactor does not send it.
+/// request `is_audited`, the record follows the frame. The reactor sends only the frame to the client.
 pub(crate) fn put_reply(
     out: &mut Vec<u8>,
     (op, body): (OpCode, &[u8]),

@@ -1,5 +1,6 @@
-//! The reads of ClickHouse Keeper: filtered and recursive lists, and its dialect of multiRead. There, an operation may
-//! set a watch, and one that fails keeps its opcode and has no record.
+//! The reads of ClickHouse Keeper: filtered and recursive lists, and its dialect of multiRead. In that multiRead, an
+//! operation may set a watch. The result of a failed operation is only a header, with the operation's opcode and the
+//! error code.
 
 use super::{Failure, Listings, Read, WatchAction, WatchKind};
 use crate::state::tree::{Node, Owner};
@@ -12,10 +13,11 @@ use std::collections::VecDeque;
 /// The most znodes that the recursive lists of one request visit, and the most bytes that they return.
 const RECURSIVE_NODES_MAX: usize = 50_000;
 const RECURSIVE_BYTES_MAX: usize = 4 << 20;
-/// A multiRead starts no further operation once its filters have skipped this many children. Those are not in the
-/// reply, so its size does not bound the work.
+/// A multiRead starts no further operation once its filters have skipped this many children. Skipped children are not
+/// in the reply, so the reply's size does not bound the work.
 const SKIPPED_MAX: usize = 1_000_000;
-/// Exceeding a limit fails the whole request. No operation has this error for another reason.
+/// The error for an exceeded limit, which fails the whole request. No operation returns this code for another reason,
+/// so it can be told from the failure of a single operation.
 const OVER_LIMIT: ErrorCode = ErrorCode::BAD_ARGUMENTS;
 
 /// The reply that is being built.
@@ -65,7 +67,7 @@ pub(super) fn run(
 impl Reply<'_, '_> {
     fn may_add(&self, bytes: usize) -> Result<(), Failure> {
         let total = self.out.len() - self.start + bytes;
-        // Like getChildren, a filteredList by itself has no limit.
+        // Like getChildren, a filteredList outside a multiRead has no size limit.
         if total > self.read.multi_read.bytes_max && self.read.request.op != OpCode::FILTERED_LIST {
             return Err(OVER_LIMIT.into());
         }
@@ -111,7 +113,8 @@ impl Reply<'_, '_> {
             self.skipped += parent.children().len();
             let mut bytes = 0;
             for child in parent.children().iter().map(|child| tree.node(*child)) {
-                // The filter too reveals a part of the child's stat.
+                // Filtering reveals whether a child is ephemeral, so it needs READ permission on the child, as its stat
+                // and data do.
                 read.permit(child, acl::READ)?;
                 if request.ephemeral.is_none_or(|wanted| wanted == matches!(tree.owner(child), Owner::Session(_))) {
                     bytes += 4 + child.name_bytes().len() + usize::from(request.with_stats) * STAT_BYTES;
@@ -141,8 +144,8 @@ impl Reply<'_, '_> {
         Ok(())
     }
 
-    /// Lists level by level. The client's limit ends the list. The server's limit is an error, because the client would
-    /// take a shorter list for the whole subtree.
+    /// Lists a subtree breadth-first. At the limit in the request, the list simply ends. Exceeding the server's limit
+    /// is an error, because the client would mistake a shortened list for the whole subtree.
     fn list_recursive(&mut self, request: &RecursiveRequest<'_>) -> Result<(), Failure> {
         let (read, top) = (self.read, request.path.as_deref().unwrap_or_default());
         let (_, node) = read.readable(top)?;

@@ -25,7 +25,7 @@ pub enum Plan {
 /// The data that a learner must receive before it can join the broadcast.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lacks {
-    /// None: the join itself sends the remaining transactions.
+    /// Nothing in advance: the remaining transactions are sent when the learner joins the broadcast.
     Little,
     /// This batch of transactions, because too many are missing to queue them all at once.
     Much(Vec<(Zxid, Bytes)>),

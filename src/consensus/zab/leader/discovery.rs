@@ -26,7 +26,7 @@ impl Leader {
             return Err(Violation(format!("its accepted epoch (zxid {}) is the highest possible one", packet.zxid)));
         }
         let observer = packet.kind == kind::OBSERVERINFO;
-        // A voter has one connection, the newest. Several observers may have one id, as in Apache ZooKeeper.
+        // A voter has one connection, the newest. Several observers may share an id, as in Apache ZooKeeper.
         let mut older = Vec::new();
         for (other, link) in &mut self.links {
             if *other != id && link.step != Step::Greeting && link.member == member {
@@ -72,9 +72,9 @@ impl Leader {
     }
 
     /// A voter that has accepted a later epoch cannot follow in this one. Usually that epoch was never established, and
-    /// the leader steps down so that the next epoch includes the voter. Apache ZooKeeper runs on without it. But if
-    /// `current`, the epoch of the voter's data, is later too, that data is not this ensemble's, and the voter stays
-    /// out.
+    /// the leader steps down so that the next epoch includes the voter. Apache ZooKeeper continues without that voter.
+    /// But if `current`, the epoch of the voter's data, is later too, that data is not this ensemble's, and the voter
+    /// stays out.
     pub fn outrun(&mut self, id: LinkId, accepted: i64, current: Option<i64>, now_ms: i64, out: &mut Vec<Output>) {
         let Some(member) = self.member(id) else { return };
         if current.is_some_and(|current| current > self.epoch) {
@@ -149,7 +149,7 @@ impl Leader {
     /// configuration, which allows two leaders in one epoch (I1).
     ///
     /// Observers count for the proposed configuration. A server that has not received its promotion connects as an
-    /// observer, but its `acceptedEpoch` binds it like a follower's.
+    /// observer, but like a follower it rejects any leader whose epoch is below its `acceptedEpoch`.
     fn is_discovery_quorum(&self, members: &BTreeMap<ServerId, bool>) -> bool {
         let next = match &self.pending {
             Pending::Proposed(next) => Some(next),
@@ -195,7 +195,8 @@ impl Leader {
             let (current, peer) = introduction.map_or((current, peer), |it| it.rank);
             if (current, peer) > self.initial && !mutant::is(Mutant::LongerHistoryIgnored) {
                 let why = format!("it is ahead of the leader (current epoch {current}, last zxid {peer})");
-                // A safeguard may be waiting for this very voter. Step down, so that it wins the next election.
+                // One of the `Safeguards` may block the epoch until this voter joins. Step down, so that the voter wins
+                // the next election.
                 if votes && self.is_guarded() && self.voter_sets().any(|voters| voters.contains(member)) {
                     self.end(format!("server.{member} has connected, and {why}"), out);
                 }
@@ -229,9 +230,9 @@ impl Leader {
         self.try_start_broadcast(now_ms, out);
     }
 
-    /// Reports that a voter is LOOKING, although it elected this server or because it missed a hand-over. Steps down if
-    /// no epoch was chosen within `timeout_ms`, because the others may have elected another leader
-    /// (`Leader.reportLookingSid`). Returns whether it stepped down.
+    /// Reports that a voter is LOOKING. Either it had elected this server, or it has not learned that this server is
+    /// the designated leader. Steps down if no epoch was chosen within `timeout_ms`, because the others may have
+    /// elected another leader (`Leader.reportLookingSid`). Returns whether it stepped down.
     pub fn deserted(&mut self, timeout_ms: i64, now_ms: i64, out: &mut Vec<Output>) -> bool {
         let since_ms = self.phase_deadline_ms - self.times.init_ms;
         let quits = !self.ended && self.phase == Phase::Discovery && now_ms - since_ms > timeout_ms;

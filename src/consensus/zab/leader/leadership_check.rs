@@ -64,7 +64,7 @@ impl Leader {
         if mutant::is(Mutant::SyncUnconfirmed) { i64::MAX } else { self.checks.confirmed }
     }
 
-    /// Sends [`Leader::next_round`], at once or when the one in flight has been answered.
+    /// Sends the pings of [`Leader::next_round`]: at once, or when a quorum has answered the round that is in flight.
     pub(crate) fn confirm_leadership(&mut self, out: &mut Vec<Output>) {
         self.checks.requested = self.next_round();
         self.advance_checks(out);

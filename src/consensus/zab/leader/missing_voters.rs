@@ -48,7 +48,7 @@ impl Leader {
         self.links.values().find(|link| link.member == id && link.step != Step::Greeting)
     }
 
-    /// The state of each other voter, for the reason of a step-down.
+    /// Describes the state of each other voter, for the message that explains why this leader steps down.
     pub(super) fn shortfall(&self) -> String {
         let voters: BTreeSet<ServerId> = self.voter_sets().flat_map(Voters::ids).filter(|id| *id != self.me).collect();
         let state = |id| match self.link_of(id) {

@@ -13,10 +13,11 @@ const SERVER_LIST: &str = "serverList";
 /// The enabled safeguards. The default enables none, as in Apache ZooKeeper.
 #[derive(Debug, Default)]
 pub(crate) struct Safeguards {
-    /// The voters and the text of earlier server lists. A quorum of each must take part in the new epoch, which ends
-    /// the old one.
+    /// The voters and the text of earlier server lists. A quorum of each list must take part in the new epoch, so that
+    /// no leader can still have a quorum under that list.
     pub earlier: Vec<(Voters, String)>,
-    /// If set, a voter without data counts only if it is one of these, or if all voters are present.
+    /// If set, a voter without data counts for the quorum in discovery only if it is in this set, or if all voters have
+    /// connected.
     pub newcomers: Option<BTreeSet<ServerId>>,
     /// Whether LEADERINFO carries the server lists.
     pub shares_lists: bool,
@@ -27,7 +28,8 @@ pub(crate) struct Safeguards {
 }
 
 /// A learner's state from the peer extension. `rank` is the epoch and zxid that discovery compares with the leader's.
-/// ACKEPOCH cannot carry it separately, because its only zxid also selects DIFF, TRUNC or SNAP.
+/// That zxid can differ from the end of the learner's log. ACKEPOCH has space for only one zxid, which the leader needs
+/// to choose DIFF, TRUNC or SNAP.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Introduction {
     pub rank: (i64, Zxid),
@@ -79,8 +81,9 @@ impl Leader {
         }
     }
 
-    /// The `authinfo` of LEADERINFO: the server lists of which this leader needs a quorum. A learner that has any of
-    /// its data can win the next election, and then needs the same quorums, whatever its own configuration says.
+    /// The `authinfo` of LEADERINFO: the server lists of which this leader needs a quorum. A learner that has received
+    /// any of this leader's data can win the next election, and then needs the same quorums, whatever its own
+    /// configuration says.
     pub(super) fn server_lists(&self) -> Option<Vec<Id>> {
         let active = String::from_utf8_lossy(&self.active.text);
         let earlier = self.safeguards.earlier.iter().filter(|_| self.phase != Phase::Broadcast);

@@ -120,7 +120,8 @@ fn a_quorum_commits_without_the_leaders_disk_and_the_commit_is_never_truncated()
     let sent = [7, 8].map(|link| Output::Send { link, packet: commit.clone() });
     assert_eq!(fixture.take(), sent, "the leader applies only after its own fsync");
 
-    // A learner at the commit keeps its log, one that is ahead gets TRUNC, and one that is behind gets the commit.
+    // A learner whose log ends with the committed transaction keeps its log. One that is ahead gets TRUNC, and one that
+    // is behind gets that transaction in a DIFF.
     for (link, peer, plan) in [
         (9, z(2, 1), Plan::Diff { from: z(2, 1), to: z(2, 1) }),
         (10, z(2, 2), Plan::Trunc(z(2, 1))),
@@ -385,7 +386,8 @@ fn a_reconfiguration_needs_both_quorums_and_designates_a_leader() {
     assert_eq!(fixture.out.pop(), Some(Output::End("a reconfiguration designated another leader".into())));
 }
 
-/// Otherwise all members would connect to a dead server instead of holding an election.
+/// If a disconnected follower were designated, all members would connect to a dead server instead of holding an
+/// election.
 #[test]
 fn a_disconnected_follower_is_not_designated_as_leader() {
     let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
@@ -628,7 +630,8 @@ fn a_learner_with_id_minus_one_replaces_no_unidentified_link() {
     assert!(!fixture.take().iter().any(|output| matches!(output, Output::Close { link: 8, .. })));
 }
 
-/// Java learners before 3.8.5 and 3.9.2 may do this, and do not repeat the ACK (ZOOKEEPER-4685).
+/// Java learners before 3.8.5 and 3.9.2 may acknowledge a proposal before NEWLEADER, and do not repeat that ACK
+/// (ZOOKEEPER-4685).
 #[test]
 fn the_ack_of_a_proposal_may_overtake_the_ack_of_newleader() {
     let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
@@ -672,7 +675,7 @@ fn a_lagging_follower_stays_while_its_acks_progress() {
     assert!(closes_at(&mut fixture, last + TIMES.sync_ms + 1), "a repeated ACK is no progress");
 }
 
-/// A Java leader allows this too.
+/// A Java leader also accepts several observers with the same id.
 #[test]
 fn observers_may_share_an_id() {
     let mut fixture = Fixture::serving(history(&[z(1, 1)]), z(1, 1));
