@@ -1,8 +1,8 @@
 //! Oxkeeper's extension of the election and quorum protocols: a version and tagged fields.
 //!
-//! A member announces it where Apache ZooKeeper does not look: after the configuration in a notification, and in the
-//! `authinfo` of FOLLOWERINFO, OBSERVERINFO and LEADERINFO. Packets of the type [`PACKET`] travel only on a link whose
-//! ends have both announced it.
+//! A member announces its support for the extension in places that Apache ZooKeeper ignores: after the configuration in
+//! a notification, and in the `authinfo` of FOLLOWERINFO, OBSERVERINFO and LEADERINFO. Packets of the type [`PACKET`]
+//! travel only on a link whose ends have both announced it.
 //!
 //! ```text
 //! extension = "OXK" version:u8 field*
@@ -39,7 +39,8 @@ pub struct Extension(pub Vec<Field>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Field {
-    /// The first field of a packet that an observer master relays: the master's link to the observer.
+    /// The first field of a packet that an observer master relays: it identifies the master's connection to the
+    /// observer.
     Via(LinkId),
     /// The observer that `Via` names has disconnected.
     Departed,
@@ -47,10 +48,11 @@ pub enum Field {
     Claims(Vec<SessionId>),
     /// The learner's heartbeats no longer keep these sessions alive.
     Releases(Vec<SessionId>),
-    /// The leader cannot keep these claimed sessions alive: they have ended.
+    /// The leader cannot keep these sessions of an earlier [`Field::Claims`] alive, because they have ended.
     Refusals(Vec<SessionId>),
     Heartbeat(Heartbeat),
-    /// Answers a heartbeat. A quorum followed this leader `quorum_age_ms` before the heartbeat arrived.
+    /// The leader's answer to the heartbeat that was sent at `sent_ms`. A quorum is known to have followed this leader
+    /// `quorum_age_ms` before that heartbeat arrived.
     Confirmation {
         sent_ms: i64,
         quorum_age_ms: i64,
@@ -68,8 +70,10 @@ pub enum Field {
     Summary(Box<Summary>),
     /// The last committed transaction that each voter has acknowledged.
     Progress(Vec<(ServerId, Zxid)>),
-    /// In LEADERINFO: the leader prepares the writes of ClickHouse Keeper.
+    /// In LEADERINFO: the leader supports the additional write operations of ClickHouse Keeper.
     KeeperWrites,
+    /// In an announcement: the sender accepts an ACK or a COMMIT that stands for several transactions.
+    Cumulative,
 }
 
 /// The periodic message from a serving learner to the leader.
@@ -88,7 +92,8 @@ pub struct Heartbeat {
 pub struct LeaderReport {
     /// The leader has received nothing from a quorum for the leader timeout.
     pub lacks_quorum: bool,
-    /// All learners use session leases, so replacing the leader early cannot give a client's lock two owners.
+    /// All learners stop answering a client when its session lease ends (see `member/lease.rs`). So the voters may
+    /// replace a silent leader before `syncLimit`, and no two clients will believe that they hold the same lock.
     pub is_replaceable: bool,
     /// How long proposals have recently waited for their commits.
     pub commit_wait_ms: i64,
@@ -127,6 +132,7 @@ impl Field {
             Field::Progress(pairs) => (12, pairs.iter().flat_map(|(voter, zxid)| [*voter, zxid.0]).collect()),
             Field::Receipts(pairs) => (10, pairs.iter().flat_map(|(session, zxid)| [*session, zxid.0]).collect()),
             Field::KeeperWrites => (30, Vec::new()),
+            Field::Cumulative => (31, Vec::new()),
         }
     }
 
@@ -159,6 +165,7 @@ impl Field {
             (12, pairs) => Field::Progress(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (30, _) => Field::KeeperWrites,
+            (31, _) => Field::Cumulative,
             (20, &[zxid, znodes, acls, sessions, ..]) => {
                 Field::Fingerprint(Zxid(zxid), [znodes, acls, sessions].map(|sum| sum as u32))
             }
@@ -226,7 +233,8 @@ fn is_greeting(packet_kind: i32) -> bool {
     matches!(packet_kind, kind::FOLLOWERINFO | kind::OBSERVERINFO | kind::LEADERINFO)
 }
 
-/// Adds the announcement to an encoded FOLLOWERINFO, OBSERVERINFO or LEADERINFO packet, if there is one.
+/// Adds the extension that `announcement` returns, if any, to an encoded FOLLOWERINFO, OBSERVERINFO or LEADERINFO
+/// packet. Other packets are returned unchanged.
 pub fn announce(encoded: Bytes, announcement: impl FnOnce() -> Option<Extension>) -> Bytes {
     if !Reader::unlimited(&encoded).int().is_ok_and(is_greeting) {
         return encoded;
@@ -274,6 +282,7 @@ mod tests {
             Field::Departed,
             Field::Fingerprint(Zxid(1), [2, 3, u32::MAX]),
             Field::Dispute(2),
+            Field::Cumulative,
             Field::Claims(vec![1, -2]),
             Field::Releases(vec![]),
             Field::Refusals(vec![3]),

@@ -9,7 +9,8 @@ use super::{Disconnect, Fatal, Member, Output, Process, SharedTree, Step};
 use crate::consensus::extension::{self, Field};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, ServerId, kind};
 use crate::disk::EpochFile;
-use crate::wire::proto::Zxid;
+use crate::wire::jute::Reader;
+use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 
 impl Member {
@@ -70,17 +71,27 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    pub(super) fn send(&mut self, link: LinkId, packet: Bytes) {
-        let packet = self.with_summary(link, packet);
-        let packet = extension::announce(packet, || {
+    pub(super) fn send(&mut self, link: LinkId, mut packet: Bytes) {
+        use kind::{ACK, COMMIT, INFORM, PROPOSAL, REQUEST};
+        if !matches!(Reader::unlimited(&packet).int(), Ok(REQUEST | PROPOSAL | ACK | COMMIT | INFORM)) {
+            packet = self.with_extensions(link, packet);
+        }
+        let link = if link == LEADER { self.member.role.as_learner().link } else { link };
+        self.emit(Output::Send { link, packet });
+    }
+
+    /// Adds the summary and the announcement to the packets of the handshake that carry them.
+    #[cold]
+    fn with_extensions(&mut self, link: LinkId, packet: Bytes) -> Bytes {
+        extension::announce(self.with_summary(link, packet), || {
             let is_wanted = match link {
                 LEADER => self.member.settings.has_extension,
                 _ => self.member.role.learners().is_some_and(|learners| learners.has_extension(link)),
             };
-            is_wanted.then(|| extension::Extension(Vec::from_iter(self.member.keeper_announcement())))
-        });
-        let link = if link == LEADER { self.member.role.as_learner().link } else { link };
-        self.emit(Output::Send { link, packet });
+            let cumulative = self.member.settings.is_cumulative.then_some(Field::Cumulative);
+            let fields = self.member.keeper_announcement().into_iter().chain(cumulative);
+            is_wanted.then(|| extension::Extension(fields.collect()))
+        })
     }
 
     pub(super) fn packets(&mut self, link: LinkId, packets: Vec<Packet>) {
@@ -92,8 +103,16 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     fn packets_from_learner(&mut self, link: LinkId, packets: Vec<Packet>) {
+        let is_write = |packet: &Packet| packet.requested_op().is_some_and(|op| op != OpCode::SYNC);
+        let mut writes = Vec::with_capacity(packets.iter().filter(|packet| is_write(packet)).count());
         let (mut packets, arrival_ms) = (packets.into_iter().peekable(), self.arrival_ms());
+        let (now_ms, mut out) = (self.now.ms(), Vec::new());
         while let Some(packet) = packets.next() {
+            // Any other packet ends the batch, so that a sync or a revalidation finds the earlier writes proposed.
+            if !is_write(&packet) {
+                self.propose_forwarded(link, &writes);
+                writes.clear();
+            }
             if packet.kind == extension::PACKET {
                 self.extension_from_learner(link, &packet);
                 continue;
@@ -102,7 +121,6 @@ impl<S: SharedTree> Step<'_, S> {
             if !self.examine_learner(link, &packet) {
                 return;
             }
-            self.member.count_ack(link, &packet, self.now);
             // A server that stops or hands over takes no writes. A sync that was answered after a dropped write would seem to
             // confirm it.
             let yields = |leading: &Leading| matches!(leading.phase, Phase::Yielding { .. });
@@ -111,12 +129,16 @@ impl<S: SharedTree> Step<'_, S> {
             if is_refused || packets.peek().is_some_and(|next| is_implied_by(&packet, next)) {
                 continue;
             }
-            let (now_ms, mut out) = (self.now.ms(), Vec::new());
+            self.member.count_ack(link, &packet, self.now);
             match (&mut self.member.role, &self.member.quorum) {
                 (Role::Leading(leading), _) => {
                     // Zab closes the link itself.
                     if let Err(rejection) = leading.leader.try_receive(link, packet, now_ms, &mut out) {
                         self.member.note_rejection(link, rejection);
+                    }
+                    let request = out.pop_if(|output| matches!(output, zab::Output::Request { .. }));
+                    if let Some(zab::Output::Request { data, ids, .. }) = request {
+                        writes.push((data, ids));
                     }
                 }
                 (Role::Learning(learning), Some(quorum)) => {
@@ -124,9 +146,11 @@ impl<S: SharedTree> Step<'_, S> {
                 }
                 _ => {}
             }
-            // At once, so that the transaction of a request precedes a sync that follows the request.
-            self.perform(out);
+            if !out.is_empty() {
+                self.perform(std::mem::take(&mut out));
+            }
         }
+        self.propose_forwarded(link, &writes);
         if let Role::Leading(leading) = &mut self.member.role {
             leading
                 .contacts_ms
@@ -150,10 +174,17 @@ impl<S: SharedTree> Step<'_, S> {
             Role::Learning(learning) if !learning.has_extension => {}
             role => role.learners().into_iter().for_each(|learners| learners.set_extension(link)),
         }
+        if self.member.settings.is_cumulative && announced.0.contains(&Field::Cumulative) {
+            match &mut self.member.role {
+                Role::Learning(learning) if link == LEADER => learning.learner.ack_cumulatively(),
+                Role::Leading(leading) => leading.leader.commit_cumulatively(link),
+                _ => {}
+            }
+        }
     }
 
     fn packets_from_leader(&mut self, packets: Vec<Packet>) {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(packets.len());
         self.member.role.as_learner().contact_ms = self.arrival_ms();
         let silence_ms = self.member.silence_ms(self.now.ms());
         self.member.role.as_learner().silence.ended(silence_ms, self.now.ms(), self.member.settings.health);
@@ -179,7 +210,7 @@ impl<S: SharedTree> Step<'_, S> {
             if self.member.ending.is_some() {
                 break;
             }
-            self.member.count_commit(what);
+            self.member.count_commit(&packet);
             let learning = self.member.role.as_learner();
             if learning.stage == Stage::Greeting {
                 learning.stage = Stage::Syncing;
@@ -324,8 +355,8 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Truncate(zxid) => self.truncate(zxid),
             zab::Output::Install(zxid) => self.receive_snapshot(zxid),
             zab::Output::Serve { epoch } => self.serve(epoch),
-            zab::Output::Request { link, data, ids } if leads => self.forwarded_request(link, &data, &ids),
-            zab::Output::Request { link, data, ids } => self.relay_request(link, data, ids),
+            // On a leader, `packets_from_learner` has taken the requests out.
+            zab::Output::Request { link, data, ids } => self.relay_request(link, &data, &ids),
             zab::Output::Revalidate { link, data, sure } if leads => self.revalidate(link, &data, sure),
             zab::Output::Revalidate { link, data, .. } => self.relay_revalidation(link, data),
             zab::Output::Refuse { client, expired } => self.refuse_session(client, expired),

@@ -39,18 +39,17 @@ impl<'a> ForwardedRequest<'a> {
         };
         ForwardedRequest { session, xid, op: OpCode(op), body: reader.rest() }
     }
-
-    pub fn packet(&self, identities: &[Id]) -> Packet {
-        let mut data = Vec::with_capacity(16 + self.body.len());
-        self.session.encode(&mut data);
-        self.xid.encode(&mut data);
-        self.op.0.encode(&mut data);
-        data.extend_from_slice(self.body);
-        Packet { ids: Some(identities.to_vec()), ..Packet::with(kind::REQUEST, Zxid(-1), data) }
-    }
 }
 
 impl<S: SharedTree> Step<'_, S> {
+    pub(super) fn send_request(&mut self, request: &ForwardedRequest<'_>, identities: &[Id]) {
+        let ForwardedRequest { session, xid, op, body } = *request;
+        let data: [&[u8]; 4] = [&session.to_be_bytes(), &xid.to_be_bytes(), &op.0.to_be_bytes(), body];
+        let encoder = self.member.role.as_learner().learner.encoder();
+        let packet = encoder.encode(kind::REQUEST, Zxid(-1), &data, Some(identities));
+        self.send(LEADER, packet);
+    }
+
     pub(super) fn forward(&mut self, Write { session, mut requester }: Write) {
         let (xid, op, field_max) = (requester.xid, requester.op, self.member.settings.field_max);
         match self.member.engine.before(session, op, &requester.body, field_max) {
@@ -61,7 +60,7 @@ impl<S: SharedTree> Step<'_, S> {
                 if let Some(timeout_ms) = self.member.engine.upgrade(session) {
                     let body = &timeout_ms.to_bytes();
                     let upgrade = ForwardedRequest { session, xid: 0, op: OpCode::CREATE_SESSION, body };
-                    self.send(LEADER, upgrade.packet(&[]).encode());
+                    self.send_request(&upgrade, &[]);
                     self.member.leases.upgrade(session);
                 }
             }
@@ -75,14 +74,12 @@ impl<S: SharedTree> Step<'_, S> {
             None if keeper::is_write(op) && !self.member.has_keeper_writes() => Some(ErrorCode::UNIMPLEMENTED),
             None => forwarding_error(op, &requester.body, field_max),
         };
-        let packet = match error {
-            None => ForwardedRequest { session, xid, op, body: &requester.body }.packet(&requester.identities),
-            Some(error) => {
-                requester.error = Some(error);
-                ForwardedRequest::placeholder(session, xid).packet(&[])
-            }
-        };
-        self.send(LEADER, packet.encode());
+        if error.is_some() {
+            requester.error = error;
+            self.send_request(&ForwardedRequest::placeholder(session, xid), &[]);
+        } else {
+            self.send_request(&ForwardedRequest { session, xid, op, body: &requester.body }, &requester.identities);
+        }
         let learning = self.member.role.as_learner();
         learning.forwarding.sent(session, requester, learning.learner.last_made());
     }

@@ -126,24 +126,26 @@ impl Member {
         }
     }
 
-    pub(super) fn count_commit(&mut self, packet_kind: i32) {
-        if matches!(packet_kind, kind::COMMIT | kind::INFORM) && self.mode().forwards() {
-            self.metrics.readings.add(metrics::LEARNER_COMMIT_RECEIVED_COUNT, 1);
+    pub(super) fn count_commit(&mut self, packet: &Packet) {
+        if matches!(packet.kind, kind::COMMIT | kind::INFORM) && self.mode().forwards() {
+            self.metrics.readings.add(metrics::LEARNER_COMMIT_RECEIVED_COUNT, packet.commit_count().into());
         }
     }
 
-    /// Samples the latency of acknowledgements (`Leader.processAck`).
+    /// Samples the latency of acknowledgements (`Leader.processAck`). An ACK covers all proposals since the last one.
     pub(super) fn count_ack(&mut self, link: LinkId, packet: &Packet, now: Now) {
         let every = self.settings.ack_logging_frequency;
         if packet.kind == kind::ACK
             && every > 0
-            && packet.zxid.0 % every == 0
-            && let Some(voter) = self.role.leading().and_then(|leading| leading.leader.member(link))
-            && let Some(record) =
-                self.pending.iter().find(|pending| pending.zxid == packet.zxid).and_then(Pending::record)
-            && let Some(age) = age_ms(record, now.wall_ms)
+            && let Some(leading) = self.role.leading()
+            && let Some(acked) = leading.leader.acked(link).filter(|acked| acked.0 / every < packet.zxid.0 / every)
+            && let Some(voter) = leading.leader.member(link)
         {
-            self.metrics.readings.record_for(metrics::ACK_LATENCY, voter.to_string(), age);
+            let covered = self.pending.iter().take_while(|pending| pending.zxid <= packet.zxid);
+            let sampled = covered.filter(|pending| pending.zxid > acked && pending.zxid.0 % every == 0);
+            for age in sampled.filter_map(|pending| age_ms(pending.record()?, now.wall_ms)) {
+                self.metrics.readings.record_for(metrics::ACK_LATENCY, voter.to_string(), age);
+            }
         }
     }
 }

@@ -5,28 +5,27 @@ use super::forward::ForwardedRequest;
 use super::heartbeat::PROBE_SESSION;
 use super::sessions::{Revalidator, revalidation_answer};
 use super::{SharedTree, Step};
-use crate::consensus::zab::{LEADER, LinkId, Packet, kind};
+use crate::consensus::zab::LinkId;
 use crate::mutant::{self, Mutant};
 use crate::wire::jute::Reader;
+use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
-use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 
 impl<S: SharedTree> Step<'_, S> {
-    pub(super) fn relay_request(&mut self, link: LinkId, data: Bytes, identities: Vec<Id>) {
-        let ForwardedRequest { session, xid, op, .. } = ForwardedRequest::decode(&data);
+    pub(super) fn relay_request(&mut self, link: LinkId, data: &[u8], identities: &[Id]) {
+        let request @ ForwardedRequest { session, xid, op, .. } = ForwardedRequest::decode(data);
         let has_moved = self.member.engine.sessions.has_left(session, link)
             || self.member.role.as_learner().sessions.resuming(session).is_some();
         // closeSession is accepted from any connection of the session.
-        let packet = if has_moved && op != OpCode::CLOSE_SESSION && !mutant::is(Mutant::MovedRequestRelayed) {
+        if has_moved && op != OpCode::CLOSE_SESSION && !mutant::is(Mutant::MovedRequestRelayed) {
             // The observer waits for a transaction.
             let xid = self.member.role.as_learner().learner.refuse(link, session, xid);
-            ForwardedRequest::placeholder(session, xid).packet(&[])
+            self.send_request(&ForwardedRequest::placeholder(session, xid), &[]);
         } else {
-            Packet { ids: Some(identities), ..Packet::with(kind::REQUEST, Zxid(-1), data) }
-        };
-        self.send(LEADER, packet.encode());
+            self.send_request(&request, identities);
+        }
     }
 
     /// A client of an observer resumes its session.

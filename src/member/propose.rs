@@ -117,20 +117,42 @@ impl<S: SharedTree> Step<'_, S> {
         self.prepare(tree, batch, &self.request(session, 0, op, body, &[]), None);
     }
 
-    /// A client of another member requests a write.
-    pub(super) fn forwarded_request(&mut self, link: LinkId, data: &[u8], identities: &[Id]) {
-        let ForwardedRequest { session, xid, op, body } = ForwardedRequest::decode(data);
-        if !matches!(self.member.role.as_leader().phase, Phase::Serving(_)) {
+    /// Prepares and proposes writes of another member's clients as one batch. Each is the data and the identities of a
+    /// REQUEST packet.
+    pub(super) fn propose_forwarded(&mut self, link: LinkId, writes: &[(Bytes, Vec<Id>)]) {
+        if writes.is_empty() || !matches!(self.member.role.as_leader().phase, Phase::Serving(_)) {
             return;
         }
-        let owner = self.owner_of(link);
+        self.member.metrics.readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, writes.len() as i64);
+        let (shared, owner) = (self.shared, self.owner_of(link));
+        let requests = || writes.iter().map(|(data, identities)| (ForwardedRequest::decode(data), identities));
+        let mut batch = Batch::new(requests().map(|(request, _)| request.body.len()), self.now.us);
+        let prepare = |tree: &Tree| {
+            for (request @ ForwardedRequest { session, xid, op, body }, identities) in requests() {
+                let error = self.admit_forwarded(&request, owner);
+                self.prepare(tree, &mut batch, &self.request(session, xid, op, body, identities), error);
+            }
+        };
+        let mut times = LockTimes::default();
+        // Only closeSession has a metric, and the clock is not free.
+        if requests().any(|(request, _)| request.op == OpCode::CLOSE_SESSION) {
+            times = shared.read_timed(prepare);
+        } else {
+            shared.read(prepare);
+        }
+        self.propose(batch, times);
+    }
+
+    /// Records the owner of the request's session. Returns the error with which the request must be refused, if any.
+    fn admit_forwarded(&mut self, request: &ForwardedRequest<'_>, owner: u64) -> Option<ErrorCode> {
+        let ForwardedRequest { session, op, body, .. } = *request;
         let is_known = match keeper::is_write(op) {
             true => self.member.has_keeper_writes(),
             false => matches!(op.class(), Some(Class::Write | Class::Session)),
         };
         let sessions = &mut self.member.engine.sessions;
         // A Java follower forwards whatever its client sends. That is the client's fault, and it waits for a reply.
-        let error = match (op, Reader::unlimited(body).int()) {
+        match (op, Reader::unlimited(body).int()) {
             (OpCode::CREATE_SESSION, Ok(timeout_ms)) => {
                 sessions.track(session, timeout_ms, self.now.ms());
                 self.set_first_owner(session, owner);
@@ -140,19 +162,7 @@ impl<S: SharedTree> Step<'_, S> {
             _ if !is_known => Some(ErrorCode::UNIMPLEMENTED),
             (OpCode::CLOSE_SESSION, _) => None,
             _ => (!sessions.own(session, owner)).then_some(ErrorCode::SESSION_MOVED),
-        };
-        self.member.metrics.readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, 1);
-        let (shared, request) = (self.shared, self.request(session, xid, op, body, identities));
-        let mut batch = Batch::new([body.len()].into_iter(), self.now.us);
-        let mut times = LockTimes::default();
-        let prepare = |tree: &Tree| self.prepare(tree, &mut batch, &request, error);
-        // Only closeSession has a metric, and the clock is not free.
-        if op == OpCode::CLOSE_SESSION {
-            times = shared.read_timed(prepare);
-        } else {
-            shared.read(prepare);
         }
-        self.propose(batch, times);
     }
 
     /// Adds the transaction of a request for which no client of this server waits.
@@ -197,7 +207,9 @@ impl<S: SharedTree> Step<'_, S> {
         if batch.records.capacity() > 2 * batch.records.len() + RECORD_OVERHEAD {
             batch.records.shrink_to_fit();
         }
-        let (records, now_ms, mut out) = (Bytes::from(batch.records), self.now.ms(), Vec::new());
+        let (records, now_ms) = (Bytes::from(batch.records), self.now.ms());
+        let followers = self.member.role.leading().map_or(0, |leading| leading.leader.in_step().count() - 1);
+        let mut out = Vec::with_capacity(batch.prepared.len() * followers);
         let has_followers = self.member.mode() == Mode::Leading;
         for (mut pending, range) in batch.prepared {
             if let Work::Txn { record, .. } = &mut pending.work {

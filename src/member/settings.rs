@@ -54,6 +54,8 @@ pub struct Settings {
     pub health: HealthTimes,
     /// Whether the peer extension is announced. Only simulated members lack it, as stand-ins for Apache ZooKeeper.
     pub has_extension: bool,
+    /// Whether the extension includes cumulative ACKs and COMMITs. The simulator turns this off to model older releases.
+    pub is_cumulative: bool,
     /// The time between two checks of Zab's timeouts.
     pub check_interval_ms: i64,
     /// How long a learner tries to connect (`connectToLearnerMasterLimit`).
@@ -137,6 +139,7 @@ impl Settings {
             times,
             health: HealthTimes::new(config, times),
             has_extension: true,
+            is_cumulative: true,
             check_interval_ms: (tick_ms / 4).clamp(5, 500),
             // An unreachable leader waits for `initLimit` too. Learners that gave up at the same moment would elect it again.
             connect_timeout_ms: Some(config.connect_to_learner_master_limit_ticks)

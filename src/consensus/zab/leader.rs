@@ -8,10 +8,9 @@ mod missing_voters;
 mod safeguards;
 
 use super::packet::put_history;
-use super::{History, LinkId, Output, Packet, Plan, Rejection, ServerId, Times, Violation, Voters, kind};
+use super::{Encoder, History, LinkId, Output, Packet, Plan, Rejection, ServerId, Times, Violation, Voters, kind};
 use crate::disk::Epochs;
 use crate::mutant::{self, Mutant};
-use crate::wire::jute::Reader;
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use leadership_check::LeadershipChecks;
@@ -25,7 +24,7 @@ const ZXIDS_LEFT: u32 = 1 << 24;
 
 /// The most by which learners can raise the epoch in one discovery. There are only 2^31 epochs and none can be reused,
 /// so one packet must not exhaust them. A learner that really is further ahead rejects the epoch, until later elections
-/// reach its own.
+/// have raised the ensemble's epoch to the learner's.
 const EPOCHS_AHEAD_MAX: i64 = 1 << 16;
 
 /// A quorum configuration, as the leader needs it.
@@ -147,13 +146,16 @@ struct Link {
     done_without: bool,
     /// A later connection has the same server id.
     is_replaced: bool,
+    /// See [`Leader::commit_cumulatively`].
+    is_cumulative: bool,
     /// See [`Leader::introduce`].
     introduction: Option<safeguards::Introduction>,
 }
 
 impl Link {
-    /// Whether the learner's sync is being sent and has not timed out. Such a learner keeps the leader from stepping
-    /// down, which would restart the sync. The time is limited because writes may be waiting for this learner.
+    /// Whether the learner's sync is being sent and has not timed out. Such a learner counts for the leader's quorum,
+    /// because stepping down would restart the sync. The time is limited because writes may be waiting for this
+    /// learner.
     fn joins(&self, now_ms: i64) -> bool {
         self.step == Step::Joining && now_ms < self.deadline_ms
     }
@@ -185,13 +187,15 @@ pub struct Leader {
     /// The members whose ACKEPOCH counts. The value is false for an observer.
     accepted: BTreeMap<ServerId, bool>,
     safeguards: Safeguards,
-    /// Members that have no data of this ensemble, or less than they may have acknowledged.
+    /// Members that have no data of this ensemble, or may have lost transactions that they had acknowledged.
     empty: BTreeSet<ServerId>,
     /// The last zxid that each voter has acknowledged on its latest connection. Includes this server's own log.
     logged: BTreeMap<ServerId, Zxid>,
     links: BTreeMap<LinkId, Link>,
+    encoder: Encoder,
     committed: Zxid,
-    /// Forwarded `sync` requests. Each waits for the commit of a transaction and for a round of pings.
+    /// Forwarded `sync` requests. Each waits for the commit of a transaction and for a round of pings that confirms the
+    /// leadership (see `leadership_check`).
     syncs: VecDeque<(Zxid, i64, LinkId)>,
     checks: LeadershipChecks,
     phase_deadline_ms: i64,
@@ -285,6 +289,7 @@ impl Leader {
             empty: BTreeSet::new(),
             logged: BTreeMap::new(),
             links: BTreeMap::new(),
+            encoder: Encoder::default(),
             syncs: VecDeque::new(),
             checks: LeadershipChecks::default(),
             phase_deadline_ms: i64::MAX,
@@ -399,6 +404,7 @@ impl Leader {
             revalidations: 0,
             done_without: false,
             is_replaced: false,
+            is_cumulative: false,
             introduction: None,
         };
         self.links.insert(link, opened);
@@ -415,7 +421,7 @@ impl Leader {
 
     /// Handles a packet from a learner. A protocol violation closes the link with [`Output::Close`].
     pub fn receive(&mut self, link: LinkId, packet: Packet, now_ms: i64, out: &mut Vec<Output>) {
-        // The reason is in the output as well.
+        // The error can be ignored, because `Output::Close` carries the same reason.
         let _ = self.try_receive(link, packet, now_ms, out);
     }
 
@@ -464,15 +470,17 @@ impl Leader {
                         out.push(Output::Revalidate { link: id, data: packet.data.unwrap_or_default(), sure: false });
                         Ok(())
                     }
-                    // After a hand-over, writes are dropped. Drop syncs too: the learner would mistake the reply to a
-                    // sync for the reply to an earlier write.
+                    // Once another leader is designated, writes are dropped. Drop syncs too: the learner would mistake
+                    // the reply to a sync for the reply to an earlier write.
                     kind::REQUEST if self.retired.is_some() => Ok(()),
                     kind::REQUEST => {
-                        let data = packet.data.unwrap_or_default();
-                        match Reader::unlimited(data.get(12..).unwrap_or_default()).int() {
-                            Ok(op) if OpCode(op) == OpCode::SYNC => self.sync(id, out),
-                            Ok(_) => out.push(Output::Request { link: id, data, ids: packet.ids.unwrap_or_default() }),
-                            Err(_) => {
+                        let (op, data) = (packet.requested_op(), packet.data.unwrap_or_default());
+                        match op {
+                            Some(OpCode::SYNC) => self.sync(id, out),
+                            Some(_) => {
+                                out.push(Output::Request { link: id, data, ids: packet.ids.unwrap_or_default() })
+                            }
+                            None => {
                                 return Err(Violation::new("REQUEST packet is shorter than its 16-byte header").into());
                             }
                         }
@@ -660,8 +668,8 @@ impl Leader {
         self.tick_deaf(now_ms, now_ms, out);
     }
 
-    /// [`Leader::tick`] for a caller that has read its input only up to `read_until_ms`. Learners time out by that
-    /// time, because their later packets may still be unread.
+    /// [`Leader::tick`] for a caller that has read its input only up to `read_until_ms`. The learners' deadlines are
+    /// compared with that time instead of `now_ms`, because their later packets may still be unread.
     pub fn tick_deaf(&mut self, read_until_ms: i64, now_ms: i64, out: &mut Vec<Output>) {
         if self.ended {
             return;

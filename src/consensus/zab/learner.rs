@@ -5,7 +5,7 @@
 //! (D3). It acknowledges a proposal only after that ACK, and only when the proposal is durable (D2).
 
 use super::observer_master::Observers;
-use super::{History, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
+use super::{Encoder, History, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
 use crate::disk::{EpochFile, Epochs};
 use crate::mutant::{self, Mutant};
 use crate::wire::jute::{Encode, Reader};
@@ -18,7 +18,8 @@ use std::collections::VecDeque;
 /// The link id of a learner's connection to its leader.
 pub const LEADER: LinkId = 0;
 
-/// Committed transactions of a newer epoch that may wait for NEWLEADER, in bytes.
+/// The most bytes of committed transactions that stay in memory until NEWLEADER because their epoch is above
+/// `currentEpoch`. Beyond this limit they are logged at once.
 const HELD_MAX: usize = 64 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +80,9 @@ pub struct Learner {
     leader_zxid: Zxid,
     /// The last zxid that was acknowledged to the leader.
     acked: Zxid,
+    /// See [`Learner::ack_cumulatively`].
+    is_cumulative: bool,
+    encoder: Encoder,
     /// Set at UPTODATE: clients are served once this zxid is applied. Until then the tree may be a fuzzy snapshot that
     /// contains parts of later transactions (ATOMIC).
     serves_from: Option<Zxid>,
@@ -131,6 +135,8 @@ impl Learner {
             committed,
             leader_zxid: Zxid::ZERO,
             acked,
+            is_cumulative: false,
+            encoder: Encoder::default(),
             serves_from: None,
             config: None,
             installed_zxid: Zxid::ZERO,
@@ -151,20 +157,33 @@ impl Learner {
         self.snapshot_in_epoch = Some(self.epochs.accepted);
     }
 
-    /// Reports no history, so that the leader sends a snapshot and does not count this server for its epoch. With a
-    /// `current` epoch of 0, a leader's safeguards may count it as a voter without data. With -1, it never counts.
+    /// Makes ACKEPOCH report an empty log, so that the leader sends a snapshot and does not count this server for the
+    /// quorum in discovery. `current` caps the reported `currentEpoch`. With 0, the leader's safeguards may still count
+    /// this server as a voter without data. With -1, it never counts.
     pub(crate) fn abstain(&mut self, current: i32) {
         self.abstains = Some(current);
     }
 
-    /// Reports this current epoch in place of the one on disk.
+    /// Makes ACKEPOCH report `current` instead of the `currentEpoch` on disk.
     pub(crate) fn claim_epoch(&mut self, current: i64) {
         self.epochs.current = current;
     }
 
-    /// Acts as if no later epoch had been accepted. Only an observer may, because no quorum counts on its promise.
+    /// Lowers the accepted epoch in memory, so that this server can join a leader of `epoch`. Only an observer may do
+    /// so, because no quorum relies on it to reject earlier epochs.
     pub(crate) fn lower_accepted_epoch(&mut self, epoch: i64) {
         self.epochs.accepted = epoch;
+    }
+
+    /// From now on, acknowledges only the last of the newly logged proposals, because this leader applies an ACK to all
+    /// earlier proposals too. A Java leader needs one ACK for each proposal.
+    pub(crate) fn ack_cumulatively(&mut self) {
+        self.is_cumulative = true;
+    }
+
+    /// The encoder for packets to the leader.
+    pub(crate) fn encoder(&mut self) -> &mut Encoder {
+        &mut self.encoder
     }
 
     /// The leader's epoch, or 0 before LEADERINFO.
@@ -402,9 +421,9 @@ impl Learner {
         self.committed = zxid;
         self.committed_proposals += 1;
         self.held_bytes += length;
-        // Transactions up to `currentEpoch` are logged at once, so that they do not accumulate in memory. Those of a
-        // later epoch wait for NEWLEADER, within `HELD_MAX`: a Java server refuses to start if its log is ahead of
-        // `currentEpoch` (D5).
+        // Transactions of the epochs up to `currentEpoch` are logged at once, so that they do not accumulate in memory.
+        // Those of a later epoch wait for NEWLEADER, within `HELD_MAX`: a Java server refuses to start if its log is
+        // ahead of `currentEpoch` (D5).
         let reached = i64::from(zxid.epoch()) <= self.epochs.current;
         if self.phase == Phase::Synchronization && (reached || self.held_bytes > HELD_MAX) {
             self.log_committed(out)?;
@@ -437,8 +456,12 @@ impl Learner {
         self.history.synced(zxid.min(self.history.last()));
         if self.phase == Phase::Broadcast && !self.observer {
             let logged = self.history.logged();
-            for zxid in self.history.zxids_in(self.acked, logged) {
-                out.push(Output::Send { link: LEADER, packet: Packet::bare(kind::ACK, zxid).encode() });
+            let zxids = self.history.zxids_in(self.acked, logged);
+            let ack = |zxid| Output::Send { link: LEADER, packet: self.encoder.encode(kind::ACK, zxid, &[], None) };
+            if self.is_cumulative {
+                out.extend(zxids.last().map(ack));
+            } else {
+                out.extend(zxids.map(ack));
             }
             self.acked = self.acked.max(logged);
         }
@@ -498,25 +521,26 @@ impl Learner {
     }
 
     fn broadcast(&mut self, packet: Packet, out: &mut Vec<Output>) -> Result<(), Violation> {
+        let count = packet.commit_count() as usize;
         let Packet { kind: packet_kind, zxid, data, .. } = packet;
         let data = data.unwrap_or_default();
         match packet_kind {
             // An observer receives only the proposal that promotes it. It records the configuration and logs nothing.
             kind::PROPOSAL if self.observer => drop(self.check(zxid, &data, out)?),
             kind::PROPOSAL => self.log_proposal(zxid, data, out)?,
-            kind::COMMIT => self.commit(zxid, out)?,
+            kind::COMMIT => self.commit(zxid, count, out)?,
             kind::COMMITANDACTIVATE => {
                 self.activates(zxid, &data)?;
-                self.commit(zxid, out)?;
+                self.commit(zxid, 1, out)?;
             }
             kind::INFORM => {
                 self.log_proposal(zxid, data, out)?;
-                self.commit(zxid, out)?;
+                self.commit(zxid, 1, out)?;
             }
             kind::INFORMANDACTIVATE => {
                 self.activates(zxid, &data)?;
                 self.log_proposal(zxid, data.slice(8..), out)?;
-                self.commit(zxid, out)?;
+                self.commit(zxid, 1, out)?;
             }
             // A leadership check. These can be very frequent, so the reply does not collect the touched sessions.
             kind::PING if super::ROUNDS.contains(&zxid.0) => {
@@ -546,16 +570,19 @@ impl Learner {
         Ok(())
     }
 
-    fn commit(&mut self, zxid: Zxid, out: &mut Vec<Output>) -> Result<(), Violation> {
+    /// Commits the `count` oldest uncommitted proposals, of which `zxid` must be the last (C3).
+    fn commit(&mut self, zxid: Zxid, count: usize, out: &mut Vec<Output>) -> Result<(), Violation> {
         let pending = self.history.pending();
-        let next = pending.get(pending.partition_point(|(zxid, _)| *zxid <= self.committed));
-        if next.is_none_or(|(next, _)| *next != zxid) && !mutant::is(Mutant::PendingCommitted) {
-            let next = next.map(|(zxid, _)| *zxid);
-            return Err(misplaced_commit(zxid, next));
+        let mut uncommitted = pending.range(pending.partition_point(|(zxid, _)| *zxid <= self.committed)..);
+        let last = uncommitted.clone().nth(count - 1);
+        if last.is_none_or(|(last, _)| *last != zxid) && !mutant::is(Mutant::PendingCommitted) {
+            return Err(misplaced_commit(zxid, uncommitted.next().map(|(zxid, _)| *zxid)));
         }
-        if let (Some(observers), Some((_, record))) = (&mut self.observers, next) {
-            let designated = self.activations.iter().find(|(at, _)| *at == zxid).map(|(_, leader)| *leader);
-            observers.committed(zxid, record, designated, out);
+        if let Some(observers) = &mut self.observers {
+            for (zxid, record) in uncommitted.take(count) {
+                let designated = self.activations.iter().find(|(at, _)| at == zxid).map(|(_, leader)| *leader);
+                observers.committed(*zxid, record, designated, &mut self.encoder, out);
+            }
         }
         self.committed = zxid;
         self.advance(out);
@@ -566,7 +593,8 @@ impl Learner {
         let mut activated = Vec::new();
         let activations = &mut self.activations;
         self.history.await_learner(self.observers.as_ref().is_some_and(Observers::is_syncing));
-        // Applying a reconfiguration saves it, and no file may be ahead of the log.
+        // Applying a reconfiguration writes the configuration files. They must not name an active configuration whose
+        // transaction is not in the log yet.
         let limit = if activations.is_empty() { self.committed } else { self.committed.min(self.history.logged()) };
         let newly_applied = self.history.advance(limit, |zxid, record| {
             if let Some((_, leader)) = activations.pop_front_if(|(at, _)| *at <= zxid) {

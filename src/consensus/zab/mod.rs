@@ -22,6 +22,7 @@ pub use history::{History, Lacks, Plan};
 pub use leader::{Client, Leader, Learners, Membership, Pending};
 pub(crate) use leader::{Safeguards, Shortfall};
 pub use learner::{LEADER, Learner};
+pub(crate) use packet::Encoder;
 pub use packet::{PROTOCOL, Packet, kind};
 pub(crate) use rejection::Rejection;
 pub use voters::Voters;

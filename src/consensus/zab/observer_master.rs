@@ -4,7 +4,9 @@
 
 use super::learner::configuration_of;
 use super::packet::{parse_learner_info, put_history};
-use super::{History, LEADER, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
+use super::{
+    Encoder, History, LEADER, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind,
+};
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::txn::{TxnHeader, TxnRecord};
@@ -127,7 +129,7 @@ impl Observers {
                 let data = packet.data.clone().unwrap_or_default();
                 match packet_kind {
                     kind::PING => out.push(Output::Touched(data)),
-                    // If this were relayed, the leader would disconnect this follower.
+                    // If this truncated packet were relayed, the leader would disconnect this follower.
                     kind::REVALIDATE if data.len() < 12 => {
                         return Err(Violation::new("REVALIDATE packet lacks the session id or the timeout"));
                     }
@@ -189,7 +191,7 @@ impl Observers {
     ) -> Option<Plan> {
         let link = self.links.get_mut(&id).filter(|link| link.step == Step::Joining)?;
         let pending = history.pending().iter().take_while(|(zxid, _)| *zxid <= committed);
-        // The observer may have committed transactions that this follower has not applied yet.
+        // The observer may already have received commits that this follower has not applied yet.
         let is_ahead = pending.clone().any(|(zxid, _)| *zxid == peer);
         if !is_ahead && i64::from(peer.epoch()) == self.epoch && peer > committed {
             // The observer has commits that this follower has not even received. They must not be truncated.
@@ -217,9 +219,9 @@ impl Observers {
         }
     }
 
-    /// Rejects an observer's request whose session has moved. The caller forwards a placeholder, and the observer
-    /// receives the resulting error transaction as SessionMoved. If the client is in fact still on that observer, it is
-    /// disconnected, and its reconnect corrects the session's owner.
+    /// Rejects an observer's request whose session has moved. The caller forwards a placeholder request that fails on
+    /// the leader, and the observer receives the resulting error transaction as SessionMoved. If the client is in fact
+    /// still on that observer, it is disconnected, and its reconnect corrects the session's owner.
     ///
     /// Returns the xid for the placeholder. It differs from `xid`, because the client may be waiting for a reply with
     /// that xid on its new server.
@@ -243,15 +245,18 @@ impl Observers {
     }
 
     /// Forwards a commit to the observers. `designated` is the designated leader if the transaction is a reconfig.
-    pub fn committed(&mut self, zxid: Zxid, record: &Bytes, designated: Option<ServerId>, out: &mut Vec<Output>) {
+    pub fn committed(
+        &mut self,
+        zxid: Zxid,
+        record: &Bytes,
+        designated: Option<ServerId>,
+        encoder: &mut Encoder,
+        out: &mut Vec<Output>,
+    ) {
         if self.links.is_empty() {
             return;
         }
-        let packet = match designated {
-            None => Packet::with(kind::INFORM, zxid, record.clone()),
-            Some(leader) => Packet::with(kind::INFORMANDACTIVATE, zxid, [&leader.to_bytes()[..], record].concat()),
-        };
-        let packet = packet.encode();
+        let packet = encoder.inform(zxid, record, designated);
         let refusal = if self.refused.is_empty() { None } else { self.refusal(record) };
         let packet_for = |link| match &refusal {
             Some((refused, moved)) if *refused == link => Packet::with(kind::INFORM, zxid, moved.clone()).encode(),

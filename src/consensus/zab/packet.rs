@@ -2,10 +2,10 @@
 //! size, and allocates nothing for a declared length until the bytes have arrived.
 
 use super::{LinkId, Output, ServerId, Violation};
-use crate::wire::jute::{Encode, Reader, lossy, put_text};
-use crate::wire::proto::Zxid;
+use crate::wire::jute::{Reader, lossy};
 use crate::wire::proto::acl::Id;
-use bytes::{Bytes, BytesMut};
+use crate::wire::proto::{OpCode, Zxid};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Types of packets (`Leader`).
 pub mod kind {
@@ -33,8 +33,11 @@ pub mod kind {
 
 /// The version of the quorum protocol (`LearnerInfo.protocolVersion`).
 pub const PROTOCOL: i32 = 0x10000;
-/// The total size of the identities in a packet. A Java server lets a client add any number, of up to 1 MB each.
+/// The limit on the total size of the identities in a packet. A Java server lets a client add any number, of up to 1 MB
+/// each.
 const IDS_BYTES_MAX: usize = 16 << 20;
+/// The size of the allocations of an [`Encoder`]. A queued packet keeps its whole block alive.
+const BLOCK_BYTES: usize = 8 << 10;
 
 /// A decoded `QuorumPacket`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,22 +70,24 @@ impl Packet {
 
     /// The bytes on the wire.
     pub fn encode(&self) -> Bytes {
-        let ids: usize = self.ids.iter().flatten().map(|id| 8 + id.scheme.len() + id.id.len()).sum();
-        let mut out = Vec::with_capacity(20 + self.data.as_ref().map_or(0, Bytes::len) + ids);
-        self.kind.encode(&mut out);
-        self.zxid.0.encode(&mut out);
-        self.data.as_deref().encode(&mut out);
-        match &self.ids {
-            None => (-1i32).encode(&mut out),
-            Some(ids) => {
-                (ids.len() as i32).encode(&mut out);
-                for id in ids {
-                    put_text(&mut out, &id.scheme);
-                    put_text(&mut out, &id.id);
-                }
-            }
-        }
+        let data = self.data.as_deref();
+        let (data, ids) = (data.as_slice(), self.ids.as_deref());
+        let mut out = Vec::with_capacity(encoded_length(data, ids));
+        put_packet(&mut out, self.kind, self.zxid, data, ids);
         out.into()
+    }
+
+    /// The opcode, if this is a REQUEST with a complete header.
+    pub(crate) fn requested_op(&self) -> Option<OpCode> {
+        let data = self.data.as_deref().filter(|_| self.kind == kind::REQUEST)?;
+        Reader::unlimited(data.get(12..)?).int().ok().map(OpCode)
+    }
+
+    /// The number of transactions that this COMMIT or INFORM commits, ending with its zxid. A cumulative COMMIT has that
+    /// number as its data.
+    pub(crate) fn commit_count(&self) -> u32 {
+        let data = self.data.as_deref().filter(|_| self.kind == kind::COMMIT);
+        data.and_then(|data| data.try_into().ok()).map_or(1, u32::from_be_bytes).max(1)
     }
 
     /// Removes a packet with at most `max` bytes of data from the front of `buffer`. Returns `None` if it is
@@ -90,8 +95,77 @@ impl Packet {
     pub fn decode(buffer: &mut BytesMut, max: usize) -> Result<Option<Packet>, Violation> {
         let mut cursor = Cursor { bytes: buffer, at: 0 };
         let Some((kind, zxid, data, ids)) = cursor.packet(max)? else { return Ok(None) };
-        let bytes = buffer.split_to(cursor.at).freeze();
-        Ok(Some(Packet { kind, zxid, data: data.map(|range| bytes.slice(range)), ids }))
+        let rest = cursor.at - data.as_ref().map_or(0, |range| range.end);
+        let data = data.map(|range| {
+            buffer.advance(range.start);
+            if range.is_empty() { Bytes::new() } else { buffer.split_to(range.len()).freeze() }
+        });
+        buffer.advance(rest);
+        Ok(Some(Packet { kind, zxid, data, ids }))
+    }
+}
+
+/// Encodes consecutive packets into shared blocks, so that a short packet needs no allocation of its own.
+#[derive(Debug, Default)]
+pub(crate) struct Encoder {
+    block: BytesMut,
+}
+
+impl Encoder {
+    /// Encodes a packet whose data is the concatenation of the slices in `data`. Without any slice, the data is null.
+    pub fn encode(&mut self, kind: i32, zxid: Zxid, data: &[&[u8]], ids: Option<&[Id]>) -> Bytes {
+        let length = encoded_length(data, ids);
+        if length > BLOCK_BYTES / 4 {
+            let mut own = Vec::with_capacity(length);
+            put_packet(&mut own, kind, zxid, data, ids);
+            return own.into();
+        }
+        if !self.block.try_reclaim(length) {
+            self.block = BytesMut::with_capacity(BLOCK_BYTES);
+        }
+        put_packet(&mut self.block, kind, zxid, data, ids);
+        self.block.split().freeze()
+    }
+
+    /// COMMIT of the `count` transactions that end with `zxid`, or COMMITANDACTIVATE if a leader is `designated`.
+    pub(super) fn commit(&mut self, zxid: Zxid, count: u32, designated: Option<ServerId>) -> Bytes {
+        match (designated, count) {
+            (None, 1) => self.encode(kind::COMMIT, zxid, &[], None),
+            (None, _) => self.encode(kind::COMMIT, zxid, &[&count.to_be_bytes()], None),
+            (Some(leader), _) => {
+                assert_eq!(count, 1, "C3: the commit of reconfiguration {zxid} is cumulative");
+                self.encode(kind::COMMITANDACTIVATE, zxid, &[&leader.to_be_bytes()], None)
+            }
+        }
+    }
+
+    /// INFORM, or INFORMANDACTIVATE if a leader is `designated`.
+    pub(super) fn inform(&mut self, zxid: Zxid, record: &[u8], designated: Option<ServerId>) -> Bytes {
+        match designated {
+            None => self.encode(kind::INFORM, zxid, &[record], None),
+            Some(leader) => self.encode(kind::INFORMANDACTIVATE, zxid, &[&leader.to_be_bytes(), record], None),
+        }
+    }
+}
+
+fn total_length(data: &[&[u8]]) -> usize {
+    data.iter().map(|part| part.len()).sum()
+}
+
+fn encoded_length(data: &[&[u8]], ids: Option<&[Id]>) -> usize {
+    let ids: usize = ids.unwrap_or_default().iter().map(|id| 8 + id.scheme.len() + id.id.len()).sum();
+    20 + total_length(data) + ids
+}
+
+fn put_packet(out: &mut impl BufMut, kind: i32, zxid: Zxid, data: &[&[u8]], ids: Option<&[Id]>) {
+    out.put_i32(kind);
+    out.put_i64(zxid.0);
+    out.put_i32(if data.is_empty() { -1 } else { total_length(data) as i32 });
+    data.iter().for_each(|part| out.put_slice(part));
+    out.put_i32(ids.map_or(-1, |ids| ids.len() as i32));
+    for text in ids.unwrap_or_default().iter().flat_map(|id| [&id.scheme, &id.id]) {
+        out.put_i32(text.len() as i32);
+        out.put_slice(text.as_bytes());
     }
 }
 
@@ -201,6 +275,16 @@ mod tests {
             kinds.insert(packet.kind);
         }
         assert_eq!(kinds, (1..=19).collect(), "each type was captured");
+    }
+
+    #[test]
+    fn short_packets_share_a_block_and_stay_intact_while_others_are_encoded() {
+        let (mut encoder, lengths) = (Encoder::default(), (0..BLOCK_BYTES).step_by(97));
+        let packets = Vec::from_iter(lengths.clone().map(|length| encoder.inform(Zxid(1), &vec![7; length], None)));
+        assert_eq!(packets[0].as_ptr_range().end, packets[1].as_ptr());
+        for (packet, length) in packets.into_iter().zip(lengths) {
+            assert_eq!(packet, Packet::with(kind::INFORM, Zxid(1), vec![7; length]).encode());
+        }
     }
 
     #[test]

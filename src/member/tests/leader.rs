@@ -24,12 +24,7 @@ fn order_2_a_write_on_the_earlier_link_of_an_observer_is_refused() {
     world.input(Input::PeerOpened(8));
     let info = [7i64.to_bytes(), crate::consensus::zab::PROTOCOL.to_bytes(), 0i64.to_bytes()].concat();
     world.peer_sends(8, kind::OBSERVERINFO, z(0), &info);
-    world.peer_sends(
-        7,
-        kind::REQUEST,
-        Zxid(-1),
-        &forward::ForwardedRequest::placeholder(SESSION, 1).packet(&[]).data.unwrap(),
-    );
+    world.peer_sends(7, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 1, OpCode::CREATE, &create_request("/a", 0)));
     let (_, record) = world.unlogged.pop().unwrap();
     assert_eq!(TxnRecord::decode(&record).unwrap().txn, Txn::Error { err: ErrorCode::SESSION_MOVED.0 });
 }

@@ -7,6 +7,7 @@ mod log_lines;
 mod peers;
 
 mod backlog;
+mod batching;
 mod catch_up;
 mod client_trouble;
 mod connecting;

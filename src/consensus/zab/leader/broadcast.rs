@@ -4,12 +4,21 @@
 use super::{Leader, Membership, Phase, Step};
 use crate::consensus::zab::{LinkId, Output, Packet, Rejection, ServerId, kind};
 use crate::mutant::{self, Mutant};
-use crate::wire::jute::Encode;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
 impl Leader {
+    /// The learner on this link accepts one COMMIT for several transactions, once it has received UPTODATE.
+    pub(crate) fn commit_cumulatively(&mut self, id: LinkId) {
+        self.links.entry(id).and_modify(|link| link.is_cumulative = true);
+    }
+
+    /// The last zxid that the learner on this link has acknowledged.
+    pub(crate) fn acked(&self, id: LinkId) -> Option<Zxid> {
+        self.links.get(&id).map(|link| link.acked)
+    }
+
     pub(super) fn on_ack(
         &mut self,
         id: LinkId,
@@ -60,7 +69,7 @@ impl Leader {
     ) {
         assert!(self.serves(), "I9: proposal {zxid} before the broadcast phase");
         if !self.links.is_empty() {
-            let packet = Packet::with(kind::PROPOSAL, zxid, record.clone()).encode();
+            let packet = self.encoder.encode(kind::PROPOSAL, zxid, &[&record], None);
             for (id, link) in &mut self.links {
                 if link.gets_proposals() && !link.observer {
                     out.push(Output::Send { link: *id, packet: packet.clone() });
@@ -125,38 +134,8 @@ impl Leader {
         }
         let reconfigured = self.next.as_ref().map(|(zxid, _)| *zxid).filter(|zxid| *zxid <= self.committed);
         let leader = reconfigured.map(|zxid| self.designated(zxid));
-        let (links, observed) = (&self.links, self.links.values().any(|link| link.observer));
-        let (round, syncs) = (self.confirmed_round(), &mut self.syncs);
-        let mut packets = Vec::new();
-        self.history.await_learner(links.values().any(|link| link.step == Step::Joining));
-        self.history.decide(self.committed, |zxid, record| {
-            if links.is_empty() {
-                return;
-            }
-            answer_syncs(syncs, Zxid(zxid.0 - 1), i64::MAX, &mut packets);
-            let activates = leader.filter(|_| Some(zxid) == reconfigured);
-            let (commit, inform) = match activates {
-                None => (
-                    Packet::bare(kind::COMMIT, zxid).encode(),
-                    observed.then(|| Packet::with(kind::INFORM, zxid, record.clone()).encode()),
-                ),
-                Some(leader) => {
-                    let with_leader = [&leader.to_bytes()[..], record].concat();
-                    (
-                        Packet::with(kind::COMMITANDACTIVATE, zxid, leader.to_bytes()).encode(),
-                        observed.then(|| Packet::with(kind::INFORMANDACTIVATE, zxid, with_leader).encode()),
-                    )
-                }
-            };
-            for (id, link) in links.iter().filter(|(_, link)| link.gets_proposals()) {
-                let packet = if link.observer { inform.clone().unwrap_or_default() } else { commit.clone() };
-                packets.push(Output::Send { link: *id, packet });
-            }
-            // Answer each sync between its transaction and the next, so that a session's replies stay in order
-            // (ORDER-2).
-            answer_syncs(syncs, zxid, round, &mut packets);
-        });
-        out.append(&mut packets);
+        self.history.await_learner(self.links.values().any(|link| link.step == Step::Joining));
+        self.send_commits(reconfigured.zip(leader), out);
         let Some(applied) = self.history.advance(self.committed, |_, _| {}) else { return };
         out.push(Output::Apply(applied));
         if let (Some(zxid), Some(leader)) = (reconfigured.filter(|zxid| *zxid <= applied), leader) {
@@ -178,6 +157,44 @@ impl Leader {
             // A quorum may have acknowledged later proposals already, and no further ACK would trigger their commit.
             self.commit(alone, out);
         }
+    }
+
+    /// Tells the learners of the newly committed transactions. If one is a reconfiguration, `activation` has its zxid and
+    /// the designated leader.
+    fn send_commits(&mut self, activation: Option<(Zxid, ServerId)>, out: &mut Vec<Output>) {
+        let (round, committed) = (self.confirmed_round(), self.committed);
+        let Leader { history, links, syncs, encoder, .. } = self;
+        // The number of transactions that the next cumulative COMMIT stands for.
+        let mut run = 0;
+        history.decide(committed, |zxid, record| {
+            if links.is_empty() {
+                return;
+            }
+            answer_syncs(syncs, Zxid(zxid.0 - 1), i64::MAX, out);
+            run += 1;
+            let precedes_sync = syncs.front().is_some_and(|(last, ..)| *last <= zxid);
+            let ends_run = zxid == committed || precedes_sync || activation.is_some();
+            let designated = activation.filter(|(at, _)| *at == zxid).map(|(_, leader)| leader);
+            let mut inform = None;
+            for (id, link) in links.iter().filter(|(_, link)| link.gets_proposals()) {
+                let packet = if link.observer {
+                    inform.get_or_insert_with(|| encoder.inform(zxid, record, designated)).clone()
+                } else if !link.is_cumulative || link.step != Step::Serving {
+                    encoder.commit(zxid, 1, designated)
+                } else if ends_run {
+                    encoder.commit(zxid, run, designated)
+                } else {
+                    continue;
+                };
+                out.push(Output::Send { link: *id, packet });
+            }
+            if ends_run {
+                run = 0;
+            }
+            // Answer each sync between its transaction and the next, so that a session's replies stay in order
+            // (ORDER-2).
+            answer_syncs(syncs, zxid, round, out);
+        });
     }
 
     /// Activates the proposed configuration. If `leader` is another server, this one stops committing but stays
