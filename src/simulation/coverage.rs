@@ -121,4 +121,7 @@ counters! {
     BeyondBudget = "disaster: fault budget exceeded",
     RecoveredAlone = "disaster: ensemble recovers without its operator",
     OperatorChose = "disaster: operator chooses a history",
+    RequestBatch = "consecutive forwarded requests in one batch",
+    CumulativeAck = "one ACK for several proposals",
+    CumulativeCommit = "one COMMIT for several proposals",
 }

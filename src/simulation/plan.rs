@@ -76,6 +76,8 @@ pub struct Plan {
     pub linearizable: Vec<String>,
     /// One bit for each server that does not announce the peer extension.
     pub stock_servers: u32,
+    /// One bit for each server whose extension lacks cumulative ACKs and COMMITs, as that of an older release does.
+    pub older_servers: u8,
     /// How much faster than real time each server's monotonic clock runs.
     pub drift_per_mille: [i64; 8],
     /// Monotonic clocks jump forward, which no lease survives. All other guarantees must hold.
@@ -227,6 +229,7 @@ impl Plan {
             has_proxy: random.random_bool(0.15),
             linearizable: Vec::from_iter((0..linearizable).map(|node| format!("{root}/n{node}"))),
             stock_servers: 0,
+            older_servers: if seed.is_multiple_of(3) { (seed / 3) as u8 } else { 0 },
             drift_per_mille: std::array::from_fn(|_| one_of(random, [-10, 0, 3, 10])),
             has_clock_jumps: random.random_bool(0.15),
             settings,
@@ -260,7 +263,8 @@ impl Plan {
     }
 
     pub fn member_settings(&self, n: usize) -> Settings {
-        Settings { has_extension: self.stock_servers >> n & 1 == 0, ..self.settings.clone() }
+        let (has_extension, is_cumulative) = (self.stock_servers >> n & 1 == 0, self.older_servers >> n & 1 == 0);
+        Settings { has_extension, is_cumulative, ..self.settings.clone() }
     }
 
     /// A node that clients write and never read.

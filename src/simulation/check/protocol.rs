@@ -9,6 +9,7 @@ use super::healing::Servers;
 use super::sessions::LastReads;
 use crate::config::Ensemble;
 use crate::consensus::election::{Notification, PeerState};
+use crate::consensus::extension::{self, Field};
 use crate::consensus::zab::{LinkId, Packet, Rejection, ServerId, Voters, kind};
 use crate::disk::{EpochFile, Epochs, StoreError};
 use crate::member::{Fatal, Job, MembershipChange, Mode, Output, Port, Status};
@@ -76,6 +77,10 @@ pub struct LinkView {
     history: Zxid,
     has_new_leader: bool,
     is_observer: bool,
+    /// The peer has announced that it accepts cumulative ACKs and COMMITs.
+    is_cumulative: bool,
+    /// The last proposal that this side has acknowledged.
+    acked: Option<Zxid>,
     /// The links whose SNAP syncs were running when it was ready for one.
     syncs_before: Vec<LinkId>,
     /// SNAP came after the core had stopped. The reader then takes the snapshot for a malformed packet.
@@ -395,6 +400,7 @@ impl Check<'_> {
             self.learner_receives(p.n, link.wire, link.view.epoch, packet);
         }
         let view = &mut link.view;
+        view.is_cumulative |= extension::announcement(packet).is_some_and(|it| it.0.contains(&Field::Cumulative));
         view.has_ignored_snap |= packet.kind == kind::SNAP && p.role.has_stopped;
         match packet.kind {
             kind::FOLLOWERINFO if p.role.epoch.is_none() => {
@@ -447,6 +453,7 @@ impl Check<'_> {
         if p.links[&id].side != LEARNER {
             self.master_sends(p, id);
         }
+        self.cumulative(p, id, packet);
         let (view, files) = (&p.links[&id].view, &self.state.files[n]);
         let (accepted, current, durable) = (files.accepted_epoch, files.current_epoch, files.durable);
         match packet.kind {
@@ -491,6 +498,19 @@ impl Check<'_> {
             kind::REQUEST => self.forwarded(n, packet.data.as_deref().unwrap_or_default()),
             _ => {}
         }
+    }
+
+    /// A peer that has not announced otherwise needs an ACK or a COMMIT for each proposal.
+    fn cumulative(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
+        let (zxid, view) = (packet.zxid, &mut p.links.get_mut(&id).expect("the link is open").view);
+        let before = if packet.kind == kind::ACK && zxid.counter() > 0 { view.acked.replace(zxid) } else { None };
+        let situation = match packet.kind {
+            kind::ACK if before.is_some_and(|before| !zxid.follows(before)) => Situation::CumulativeAck,
+            kind::COMMIT if packet.data.is_some() => Situation::CumulativeCommit,
+            _ => return,
+        };
+        self.reach(situation);
+        self.local_rule(p.n, view.is_cumulative, format_args!("C3: {situation:?} {zxid} to a peer without them"));
     }
 
     /// A Java leader would stop on a request that it cannot decode.

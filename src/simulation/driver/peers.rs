@@ -202,6 +202,9 @@ impl World {
         if packets.len() > 1 {
             self.reach(Situation::PacketBatch);
         }
+        if p.is_leader && packets.windows(2).any(|pair| pair.iter().all(|packet| packet.kind == kind::REQUEST)) {
+            self.reach(Situation::RequestBatch);
+        }
         self.step(p, Input::Packets { link, packets })
     }
 
