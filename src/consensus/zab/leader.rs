@@ -193,6 +193,8 @@ pub struct Leader {
     logged: BTreeMap<ServerId, Zxid>,
     links: BTreeMap<LinkId, Link>,
     encoder: Encoder,
+    /// Separate, so that the queue of a slow observer keeps no other packets in memory.
+    informs: Encoder,
     committed: Zxid,
     /// Forwarded `sync` requests. Each waits for the commit of a transaction and for a round of pings that confirms the
     /// leadership (see `leadership_check`).
@@ -290,6 +292,7 @@ impl Leader {
             logged: BTreeMap::new(),
             links: BTreeMap::new(),
             encoder: Encoder::default(),
+            informs: Encoder::default(),
             syncs: VecDeque::new(),
             checks: LeadershipChecks::default(),
             phase_deadline_ms: i64::MAX,

@@ -581,7 +581,7 @@ impl Learner {
         if let Some(observers) = &mut self.observers {
             for (zxid, record) in uncommitted.take(count) {
                 let designated = self.activations.iter().find(|(at, _)| at == zxid).map(|(_, leader)| *leader);
-                observers.committed(*zxid, record, designated, &mut self.encoder, out);
+                observers.committed(*zxid, record, designated, out);
             }
         }
         self.committed = zxid;

@@ -59,6 +59,7 @@ impl Observer {
 /// The observers of a follower that serves.
 #[derive(Debug)]
 pub(super) struct Observers {
+    informs: Encoder,
     me: ServerId,
     epoch: i64,
     times: Times,
@@ -72,7 +73,7 @@ impl Observers {
     /// `epoch` is the leader's.
     pub fn new(me: ServerId, epoch: i64, times: Times) -> Self {
         let (links, refused) = (BTreeMap::new(), Vec::new());
-        Observers { me, epoch, times, links, refused, next_ping_ms: 0 }
+        Observers { me, epoch, times, links, refused, next_ping_ms: 0, informs: Encoder::default() }
     }
 
     /// The observers that receive INFORM packets.
@@ -245,18 +246,11 @@ impl Observers {
     }
 
     /// Forwards a commit to the observers. `designated` is the designated leader if the transaction is a reconfig.
-    pub fn committed(
-        &mut self,
-        zxid: Zxid,
-        record: &Bytes,
-        designated: Option<ServerId>,
-        encoder: &mut Encoder,
-        out: &mut Vec<Output>,
-    ) {
+    pub fn committed(&mut self, zxid: Zxid, record: &Bytes, designated: Option<ServerId>, out: &mut Vec<Output>) {
         if self.links.is_empty() {
             return;
         }
-        let packet = encoder.inform(zxid, record, designated);
+        let packet = self.informs.inform(zxid, record, designated);
         let refusal = if self.refused.is_empty() { None } else { self.refusal(record) };
         let packet_for = |link| match &refusal {
             Some((refused, moved)) if *refused == link => Packet::with(kind::INFORM, zxid, moved.clone()).encode(),

@@ -83,7 +83,7 @@ struct Close {
 pub(super) struct Outstanding {
     queue: ChangeQueue<Change>,
     by_owner: ByOwner,
-    /// One for each create and setData, in their order. Apart from `queue`, because another thread reads it.
+    /// One for each create and setData, in their order. Kept separate from `queue`, because another thread reads it.
     resolved: VecDeque<(Zxid, Option<Resolved>)>,
     closes: VecDeque<Close>,
     /// The sessions of `closes`.

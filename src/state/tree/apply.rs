@@ -348,7 +348,7 @@ impl Tree {
         let before = node.data_len() as u64;
         node.content.set_data(data);
         touch(&mut node.stat);
-        // The leader computes this again too, which detects a record that has changed since it was prepared.
+        // The prepared digest is not reused, so a record that was damaged since then is detected.
         // The root is both "" and "/". Its digest uses the empty path.
         let new = digest::of(if id == NodeId::ROOT { "" } else { full }, data, &node.stat);
         let (old, after) = (node.replace_digest(new), node.data_len() as u64);

@@ -163,7 +163,7 @@ impl Leader {
     /// the designated leader.
     fn send_commits(&mut self, activation: Option<(Zxid, ServerId)>, out: &mut Vec<Output>) {
         let (round, committed) = (self.confirmed_round(), self.committed);
-        let Leader { history, links, syncs, encoder, .. } = self;
+        let Leader { history, links, syncs, encoder, informs, .. } = self;
         // The number of transactions that the next cumulative COMMIT stands for.
         let mut run = 0;
         history.decide(committed, |zxid, record| {
@@ -178,7 +178,7 @@ impl Leader {
             let mut inform = None;
             for (id, link) in links.iter().filter(|(_, link)| link.gets_proposals()) {
                 let packet = if link.observer {
-                    inform.get_or_insert_with(|| encoder.inform(zxid, record, designated)).clone()
+                    inform.get_or_insert_with(|| informs.inform(zxid, record, designated)).clone()
                 } else if !link.is_cumulative || link.step != Step::Serving {
                     encoder.commit(zxid, 1, designated)
                 } else if ends_run {
