@@ -78,8 +78,21 @@ pub(super) struct Decoder {
 impl Decoder {
     /// Appends the payloads of the frames that `bytes` complete to `out`.
     pub fn decode(&mut self, bytes: &[u8], out: &mut BytesMut) -> Result<(), WrongChecksum> {
-        self.incomplete.extend_from_slice(bytes);
-        let mut rest = &self.incomplete[..];
+        if self.incomplete.is_empty() {
+            let used = Self::decode_complete(bytes, out)?;
+            self.incomplete.extend_from_slice(&bytes[used..]);
+        } else {
+            self.incomplete.extend_from_slice(bytes);
+            let used = Self::decode_complete(&self.incomplete, out)?;
+            self.incomplete.drain(..used);
+        }
+        Ok(())
+    }
+
+    /// Returns the length of the complete frames at the start of `bytes`.
+    fn decode_complete(bytes: &[u8], out: &mut BytesMut) -> Result<usize, WrongChecksum> {
+        out.reserve(bytes.len());
+        let mut rest = bytes;
         while let Some((mut header, body)) = rest.split_at_checked(HEADER) {
             let (length, checksum) = (header.get_u32() as usize, header.get_u32());
             if header.get_u32() != crc32fast::hash(&rest[..8]) || length > PAYLOAD_MAX {
@@ -92,8 +105,7 @@ impl Decoder {
             out.extend_from_slice(payload);
             rest = after;
         }
-        self.incomplete.drain(..self.incomplete.len() - rest.len());
-        Ok(())
+        Ok(bytes.len() - rest.len())
     }
 
     pub fn is_within_frame(&self) -> bool {

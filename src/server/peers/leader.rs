@@ -204,7 +204,8 @@ impl Shared {
             if count == 0 {
                 *identity = packets.first().and_then(Identity::of);
             }
-            count += packets.len();
+            let read = packets.len();
+            count += read;
             // The handshake ends with the second packet, ACKEPOCH. For a listed member it ends earlier, because that
             // member may have to wait for a quorum before it can send ACKEPOCH.
             handshake.take_if(|_| count >= 2 || self.listed(*identity).is_some());
@@ -212,7 +213,7 @@ impl Shared {
             if reservation.release() {
                 link.reader().shrink();
             }
-            if let Err(error) = lender.lend_if_busy(peers, &link, false) {
+            if let Err(error) = lender.lend_if_busy(peers, &link, read, false) {
                 break error;
             }
         };

@@ -99,15 +99,14 @@ fn read(peers: &Peers, link: &Link) -> Disconnect {
     };
     let mut lender = Lender::new();
     let error = loop {
-        match link.read(is_arriving) {
-            // The wait during a TRUNC or SNAP sync is not a stall: the core expects no packets from the leader then.
-            Ok(packets) => {
-                let is_stall = !packets.last().is_some_and(ends_batch);
-                peers.host.received(link.id, packets, is_stall);
-            }
+        let packets = match link.read(is_arriving) {
+            Ok(packets) => packets,
             Err(error) => break error,
-        }
-        if let Err(error) = lender.lend_if_busy(peers, link, true) {
+        };
+        // The wait during a TRUNC or SNAP sync is not a stall: the core expects no packets from the leader then.
+        let (count, is_stall) = (packets.len(), !packets.last().is_some_and(ends_batch));
+        peers.host.received(link.id, packets, is_stall);
+        if let Err(error) = lender.lend_if_busy(peers, link, count, true) {
             break error;
         }
     };

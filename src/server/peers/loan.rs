@@ -2,8 +2,8 @@
 //! depend on that loop, or on the state of the protocol.
 //!
 //! The link's own thread sleeps during a loan. It takes the link back for everything that may block or take long: bulk
-//! data, an error, or a core that takes no input. It also does so if the loop has read nothing for [`PATIENCE`], so a
-//! loop that is stuck cannot make a peer look silent.
+//! data, an error, or a core that takes no input. It also does so when the loop reads few packets, so a loop that is
+//! stuck in a client's request cannot make a peer look silent.
 
 use super::Peers;
 use super::link::Link;
@@ -13,10 +13,11 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How often the link's thread checks that the borrower reads.
-const PATIENCE: Duration = Duration::from_millis(20);
-/// A link is lent after this many reads, each within [`PATIENCE`] of the one before. A loan takes several system calls.
-const BUSY_READS: u32 = 16;
+/// The period in which the link's thread counts packets.
+const PERIOD: Duration = Duration::from_millis(20);
+/// A link is lent while this many packets arrive in a [`PERIOD`]. Fewer packets seldom share a wake-up, and then a
+/// blocking read is cheaper than the event loop.
+const BUSY_PACKETS: usize = 50;
 
 #[derive(Default)]
 struct Shared {
@@ -26,18 +27,18 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// The borrower has received bytes since the last check.
-    has_read: bool,
+    /// The packets that the borrower has read in this period.
+    packets: usize,
     has_ended: bool,
     error: Option<io::Error>,
 }
 
 impl Shared {
-    fn wait_for_end(&self, patience: Duration) -> io::Result<()> {
+    fn wait_for_end(&self, period: Duration) -> io::Result<()> {
         let mut state = locked(&self.state);
         while !state.has_ended {
-            state = self.ended.wait_timeout(state, patience).unwrap_or_else(PoisonError::into_inner).0;
-            state.has_ended |= !std::mem::take(&mut state.has_read);
+            state = self.ended.wait_timeout(state, period).unwrap_or_else(PoisonError::into_inner).0;
+            state.has_ended |= std::mem::take(&mut state.packets) < BUSY_PACKETS;
         }
         state.error.take().map_or(Ok(()), Err)
     }
@@ -45,33 +46,37 @@ impl Shared {
 
 /// Used by a link's thread between two reads.
 pub(super) struct Lender {
-    last_read: Instant,
-    reads: u32,
+    period_began: Instant,
+    packets: usize,
 }
 
 impl Lender {
     pub fn new() -> Lender {
-        Lender { last_read: Instant::now(), reads: 0 }
+        Lender { period_began: Instant::now(), packets: 0 }
     }
 
-    /// Returns when this thread must read again, or with the error that the borrower has met.
-    pub fn lend_if_busy(&mut self, peers: &Peers, link: &Link, is_stall: bool) -> io::Result<()> {
+    /// Counts the `packets` of a read. Returns when this thread must read again, or with the borrower's read error.
+    pub fn lend_if_busy(&mut self, peers: &Peers, link: &Link, packets: usize, is_stall: bool) -> io::Result<()> {
         let is_drained = link.reader().is_drained();
-        if !self.count_read(Instant::now(), is_drained) {
+        if !self.count_read(Instant::now(), packets, is_drained) {
             return Ok(());
         }
         let shared = Arc::new(Shared::default());
         peers.host.borrow(Loan { link: link.clone(), shared: shared.clone() });
-        let outcome = shared.wait_for_end(PATIENCE);
+        let outcome = shared.wait_for_end(PERIOD);
         peers.host.loan_ended(is_stall);
         outcome
     }
 
-    /// Returns whether the link is busy.
-    fn count_read(&mut self, now: Instant, is_drained: bool) -> bool {
-        let gap = now - std::mem::replace(&mut self.last_read, now);
-        self.reads = if is_drained && gap < PATIENCE { self.reads % BUSY_READS + 1 } else { 0 };
-        self.reads == BUSY_READS
+    /// Returns whether a busy period has just ended.
+    fn count_read(&mut self, now: Instant, packets: usize, is_drained: bool) -> bool {
+        self.packets = if is_drained { self.packets + packets } else { 0 };
+        let elapsed = now - self.period_began;
+        if elapsed < PERIOD {
+            return false;
+        }
+        self.period_began = now;
+        std::mem::take(&mut self.packets) >= BUSY_PACKETS && elapsed < 2 * PERIOD
     }
 }
 
@@ -105,7 +110,7 @@ impl LoanGuard<'_> {
     pub fn read(&mut self) -> Option<Vec<Packet>> {
         match self.loan.link.try_read() {
             Ok((packets, is_drained)) => {
-                self.state.has_read = true;
+                self.state.packets += packets.len();
                 if !is_drained {
                     self.end();
                 }
@@ -147,9 +152,15 @@ mod tests {
 
     #[test]
     fn only_a_link_with_many_small_reads_is_lent() {
-        for (gap, is_drained, loans) in [(PATIENCE / 2, true, 2), (PATIENCE, true, 0), (Duration::ZERO, false, 0)] {
+        for (gap, packets, is_drained, loans) in [
+            (PERIOD / 10, 5, true, 2),
+            (PERIOD / 10, 4, true, 0),
+            (PERIOD / 10, 500, false, 0),
+            (PERIOD * 9, 500, true, 0),
+        ] {
             let mut lender = Lender::new();
-            let count = (0..2 * BUSY_READS).filter(|_| lender.count_read(lender.last_read + gap, is_drained)).count();
+            let began = lender.period_began;
+            let count = (1..=20).filter(|read| lender.count_read(began + gap * *read, packets, is_drained)).count();
             assert_eq!(count, loans);
         }
     }
