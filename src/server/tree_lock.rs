@@ -17,12 +17,14 @@ use std::time::Instant;
 #[repr(align(128))]
 struct Padded<T>(T);
 
+type OwnLock = Mutex<Option<Arc<Tree>>>;
+
 /// Readers and the writer wait for each other, so every hold must be short. Poisoning is ignored: a panic ends the
 /// process.
 #[derive(Debug)]
 pub struct TreeLock {
     common: Padded<RwLock<Arc<Tree>>>,
-    own: Box<[Padded<Mutex<Option<Arc<Tree>>>>]>,
+    own: Box<[Padded<OwnLock>]>,
     /// Sends new readers to the common lock, so that the writer waits for the longest read and not for their sum.
     has_writer: AtomicBool,
 }

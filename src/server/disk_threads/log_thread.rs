@@ -86,6 +86,7 @@ impl Log {
         } else if !entries.is_empty() {
             held.log.write(&entries, |group| self.acknowledge(group))?;
             if held.log.roll_for_snapshot(|| self.host.is_synced())? {
+                self.host.finish_logged();
                 self.snapshotter.files.log_closed();
                 self.snapshotter.start();
             }
@@ -107,6 +108,7 @@ impl Log {
 
     pub(in crate::server) fn flush(&self, held: &mut Held, entries: &[LogEntry]) -> Result<(), StoreError> {
         held.log.flush(entries, |group| self.acknowledge(group))?;
+        self.host.finish_logged();
         self.snapshotter.files.log_closed();
         Ok(())
     }

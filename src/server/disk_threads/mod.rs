@@ -41,6 +41,8 @@ pub(super) trait Host: Send + Sync {
     fn next_log_work(&self, timeout: Duration) -> Option<LogWork>;
     /// The log is durable up to `zxid`.
     fn logged(&self, zxid: Zxid);
+    /// Returns when the core has processed every earlier [`Host::logged`], so that a snapshot can cover a closed log.
+    fn finish_logged(&self);
     /// False while the member is looking or synchronizing.
     fn is_synced(&self) -> bool;
     /// Whether the tree comes from a SNAP sync that is not complete.

@@ -9,6 +9,7 @@ use crate::server::locked;
 use crate::server::peers::{Loan, LoanGuard};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -52,6 +53,9 @@ pub struct Feeder {
 
 impl Feeder {
     pub fn new(driver: Arc<Driver>) -> Feeder {
+        driver
+            .reactor_applies
+            .store(driver.mailboxes.len() == 1 && !driver.storage.config().is_quorum(), Ordering::Relaxed);
         let offers = locked(&driver.offered_loans).take();
         Feeder { driver, offers, links: Vec::new() }
     }
@@ -92,7 +96,7 @@ impl Feeder {
         if barrier.is_some() {
             driver.lock().barrier_for_lender = barrier;
         }
-        // This includes every step with a barrier.
+        // A barrier makes this false, so a link's thread wakes and runs it.
         if !wants_packets {
             guards.iter_mut().for_each(LoanGuard::end);
         }

@@ -11,6 +11,7 @@ use crate::server::disk_threads::{Host, LogWork};
 use crate::server::locked;
 use crate::server::tree_lock::TreeLock;
 use crate::wire::proto::Zxid;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
@@ -34,6 +35,19 @@ impl Driver {
     ) -> Option<(&Log, MutexGuard<'_, Held>, Vec<LogEntry>)> {
         let log = self.log.get().filter(|_| queue.is_asleep && (1..=count_max).contains(&queue.entries.len()))?;
         Some((log, log.hold_if_quick()?, std::mem::take(&mut queue.entries)))
+    }
+
+    /// Passes the log's progress to the core, if the log thread has left that to the reactor.
+    pub fn report_logged(&self) {
+        if self.unreported.load(Ordering::Relaxed) != 0 {
+            self.finish_logged();
+        }
+    }
+
+    /// The caller holds the core's lock, so no later input, such as the end of a flush, can overtake this one.
+    pub(super) fn take_unreported(&self) -> Option<Input> {
+        (self.unreported.load(Ordering::Relaxed) != 0)
+            .then(|| Input::Logged(Zxid(self.unreported.swap(0, Ordering::Acquire))))
     }
 
     /// Waits until the log thread has written all entries and closed its file. Returns false if it has ended instead.
@@ -63,7 +77,16 @@ impl Host for Driver {
     }
 
     fn logged(&self, zxid: Zxid) {
-        self.step(Input::Logged(zxid));
+        if self.reactor_applies.load(Ordering::Relaxed) {
+            self.unreported.store(zxid.0, Ordering::Release);
+            self.mailboxes[0].wake();
+        } else {
+            self.step(Input::Logged(zxid));
+        }
+    }
+
+    fn finish_logged(&self) {
+        self.step_locked(self.lock(), None, 0);
     }
 
     fn is_synced(&self) -> bool {

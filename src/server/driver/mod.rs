@@ -1,7 +1,7 @@
 //! The production driver of [`Member`]: one mutex around the core, and the queues that its outputs go to.
 //!
 //! There is no core thread. A step runs on the thread that has the input: a reactor, the reader of a peer, the log
-//! thread, the job thread or the timer. Reads never take this mutex. Locks are taken in this order: log or loan, core,
+//! thread, the job thread or the timer. Locks are taken in this order: log or loan, core,
 //! tree, mailbox; a thread that holds the core may try for the log, but never waits for it.
 //!
 //! The driver makes no protocol decision. It must not depend on `admin` or `clients`, nor on Zab or the election.
@@ -77,6 +77,10 @@ pub(super) struct Driver {
     /// Carries busy links to the [`Feeder`] that has taken the receiver.
     loans: mpsc::Sender<Loan>,
     offered_loans: Mutex<Option<mpsc::Receiver<Loan>>>,
+    /// The only reactor of a standalone server applies the transactions, which keeps the tree in one core's cache.
+    reactor_applies: AtomicBool,
+    /// With `reactor_applies`: a durable zxid that the next step must pass to the core, or 0.
+    unreported: AtomicI64,
     state: Mutex<State>,
     /// Wakes the log thread.
     log_work: Condvar,
@@ -154,6 +158,8 @@ impl Driver {
             membership: Mutex::new(membership),
             epoch_files: Mutex::new(()),
             log: OnceLock::new(),
+            reactor_applies: AtomicBool::new(false),
+            unreported: AtomicI64::new(0),
             loans,
             offered_loans: Mutex::new(Some(offered_loans)),
             state: Mutex::new(State {
@@ -236,7 +242,7 @@ impl Driver {
         self.state.try_lock().is_err()
     }
 
-    /// Runs a query under the core's lock. Writes wait meanwhile.
+    /// Runs a query under the core's lock. Writes wait meanwhile, and so does a reactor that has input for the core.
     pub fn member<R>(&self, query: impl FnOnce(&Member) -> R) -> R {
         query(&self.lock().member)
     }

@@ -31,8 +31,13 @@ impl Driver {
 
     /// Like [`Driver::step`], with the lock already held. The caller writes up to `inline_max` records itself if the
     /// log thread sleeps and the disk is quick. Returns whether more packets may be read from peers.
-    pub(super) fn step_locked(&self, state: MutexGuard<'_, State>, input: Input, inline_max: usize) -> bool {
-        let (mut wants_packets, mut barrier) = self.step_together(state, [input], inline_max);
+    pub(super) fn step_locked(
+        &self,
+        state: MutexGuard<'_, State>,
+        input: impl Into<Option<Input>>,
+        inline_max: usize,
+    ) -> bool {
+        let (mut wants_packets, mut barrier) = self.step_together(state, input.into(), inline_max);
         while let Some(job) = barrier {
             let done = Input::JobDone(self.run_barrier(job));
             (wants_packets, barrier) = self.step_together(self.lock(), [done], 0);
@@ -40,7 +45,8 @@ impl Driver {
         wants_packets
     }
 
-    /// Takes a step for each input, and then carries out the outputs of all. The caller must have the barrier run.
+    /// Takes a step for each input, and then carries out the outputs of all. Returns whether more packets may be read,
+    /// and a barrier job that the caller must run or hand over.
     pub(super) fn step_together(
         &self,
         mut guard: MutexGuard<'_, State>,
@@ -49,7 +55,7 @@ impl Driver {
     ) -> (bool, Option<Job>) {
         let (state, mut effects) = (&mut *guard, Effects::default());
         let mut outputs = std::mem::take(&mut state.outputs);
-        for input in inputs {
+        for input in self.take_unreported().into_iter().chain(inputs) {
             let (now, has_requests) = (self.now(), matches!(input, Input::Requests { .. }));
             state.member.handle(now, input, self, &mut outputs);
             outputs.drain(..).for_each(|output| self.queue(state, output, &mut effects));

@@ -107,3 +107,18 @@ fn durable_a_failed_inline_write_acknowledges_nothing_and_ends_the_log_thread() 
     fixture.open_sessions(1, true);
     assert_eq!((driver.outstanding(), driver.tree.read(|tree| tree.sessions().len())), (1, 1));
 }
+
+#[test]
+fn log_progress_that_is_left_to_the_reactor_precedes_any_other_input() {
+    let fixture = Unstarted::new();
+    let driver = &fixture.server.driver;
+    driver.reactor_applies.store(true, Ordering::Relaxed);
+    for (sessions, step) in [(2, Driver::report_logged as fn(&Driver)), (4, |driver| driver.step(Input::Timeout))] {
+        fixture.open_sessions(2, false);
+        driver.report_logged();
+        fixture.run_log_once();
+        assert_eq!(fixture.progress(), (2, sessions));
+        step(driver);
+        assert_eq!(fixture.progress(), (0, sessions));
+    }
+}

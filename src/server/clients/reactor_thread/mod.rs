@@ -300,6 +300,7 @@ impl EventLoop {
         let mailbox = &driver.mailboxes[self.id];
         loop {
             mailbox.woken().await;
+            driver.report_logged();
             let (arrivals, queries) = mailbox.take_arrivals_and_queries();
             for Arrival { socket, peer, permit, tls_session } in arrivals {
                 match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {

@@ -123,7 +123,7 @@ impl Sockets {
     /// Peers wait for no more than [`ITERATION_WORK`], however many clients are ready.
     fn are_links_overdue(&mut self) -> bool {
         let work_done = self.reactor.work_done();
-        if work_done.wrapping_sub(self.links_read_at) < ITERATION_WORK {
+        if work_done.wrapping_sub(self.links_read_at) < ITERATION_WORK || self.driver.is_core_locked() {
             return false;
         }
         self.links_read_at = work_done;
