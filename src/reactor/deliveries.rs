@@ -160,7 +160,8 @@ impl Reactor {
 
     fn close_all(&mut self, now_ms: i64, turn: &mut Turn) {
         self.mode.next_generation();
-        // Later changes may be uncommitted. No client may see them, not even in this iteration.
+        // Changes after `CloseAll` may be uncommitted, because a member that leaves its role applies its whole log.
+        // No client may see them, not even in this iteration.
         for number in Vec::from_iter(self.connections.iter().map(|(number, _)| number)) {
             self.close_for_core(number, now_ms, turn);
         }

@@ -111,7 +111,8 @@ pub struct Election {
     waiting_non_voters: BTreeSet<ServerId>,
     /// For each server, the last vote that was answered, and when.
     answered: BTreeMap<ServerId, (Vote, i64)>,
-    /// Each voter's last vote for itself, which names the epoch and the last zxid of its data.
+    /// Each voter's last vote for itself. Its zxid is normally the voter's last, but -1 if it abstains, and one higher
+    /// if it has nominated itself.
     own_votes: BTreeMap<ServerId, Vote>,
     /// For each server with a different configuration, the difference that was last reported.
     reported_differences: Vec<(ServerId, String)>,
@@ -193,7 +194,8 @@ impl Election {
         self.nominee = Some(successor);
     }
 
-    /// This voter's election port cannot be reached, so the running election does not wait for its vote.
+    /// This voter's election port cannot be reached. The finalize wait may then be skipped without its vote, unless it
+    /// is the candidate or this is the first election.
     pub(crate) fn voter_unreachable(&mut self, voter: ServerId, now_ms: i64) {
         if let Some(search) = self.search.as_mut().filter(|_| self.membership.is_voter(voter)) {
             search.unreachable.insert(voter);
@@ -526,8 +528,8 @@ impl Election {
         let leader = search.proposal.leader;
         let agrees = |id| id == me || search.ballots.agrees(id, &mine);
         let is_decided = |id| agrees(id) || id != leader && search.unreachable.contains(&id);
-        // LOOKING Java voters answer a non-voter with their previous leader, so that vote proves nothing. If that
-        // leader is elected again, they report FOLLOWING.
+        // LOOKING Java voters answer a non-voter with their previous leader, which may be dead. So a non-voter never
+        // decides for its own previous leader from LOOKING votes. If it is elected again, the voters report FOLLOWING.
         let is_lost = leader == self.current.leader && !self.membership.is_voter(me);
         let possible = self.membership.is_voter(leader) && self.membership.may_lead(leader) && !is_lost;
         if !possible || !self.membership.is_quorum(agrees) {

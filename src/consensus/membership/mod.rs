@@ -44,7 +44,8 @@ pub struct Membership<D> {
 pub struct Activated {
     /// More than the version has changed.
     pub differs: bool,
-    /// This server has changed from participant to observer, or the reverse.
+    /// The activation has changed whether this server observes. False for a promotion that this server saw proposed,
+    /// because it has counted as a follower since then.
     pub role_changed: bool,
     /// This server's new client address, if it has changed.
     pub client: Option<ClientAddress>,
@@ -373,8 +374,8 @@ mod tests {
         assert!(disk.is_file(Path::new("/etc/zoo.cfg.dynamic.next")));
     }
 
-    /// The leader may crash right after proposing. If it kept the proposal, this server would require quorums of a
-    /// configuration that no other server has, until the next reconfiguration.
+    /// The leader may crash right after proposing. If this server kept a proposal that it never logged, it would
+    /// require quorums of a configuration that no other server has, until the next reconfiguration.
     #[test]
     fn an_unlogged_proposal_is_withdrawn_before_an_election() {
         let disk = SimDisk::new(1);

@@ -13,8 +13,10 @@ use crate::wire::proto::records::MultiHeader;
 /// The header, the stat and the length prefixes of one result.
 const RESULT_BYTES: usize = 9 + STAT_BYTES + 12;
 
-/// An upper bound on the size of a read's reply. Returns `None` if more than `nodes_max` znodes would have to be
-/// examined. ClickHouse sends the requests of all its threads on one connection, and a queued read without an estimate
+/// An upper bound on the size of a read's results. Returns `None` for a recursive listing, a malformed request, or more
+/// than `nodes_max` znodes to examine.
+///
+/// ClickHouse sends the requests of all its threads on one connection, and a queued read without an estimate
 /// would delay all of their writes until it has been executed.
 pub(in crate::reactor) fn reply_bytes(tree: &Tree, op: OpCode, body: &[u8], mut nodes_max: usize) -> Option<usize> {
     let mut bytes = 0;
