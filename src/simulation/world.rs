@@ -79,6 +79,9 @@ impl PartialEq for Scheduled {
 
 impl Eq for Scheduled {}
 
+/// Over a hundred times the events of an average seed. A message storm would otherwise use up the memory.
+const EVENTS_MAX: u64 = 2_000_000;
+
 pub struct World {
     pub random: StdRng,
     /// Milliseconds since the beginning.
@@ -230,6 +233,9 @@ impl World {
             let Scheduled { key: (at, number), event } = self.queue.pop().expect("just seen");
             self.now = at;
             self.report.events += 1;
+            if self.report.events > EVENTS_MAX {
+                self.history.fail_always(format!("livelock: more than {EVENTS_MAX} events"));
+            }
             self.fingerprint(at as u64 ^ number << 20);
             self.dispatch(event, inject);
             self.check_locks();

@@ -178,7 +178,7 @@ impl<S: SharedTree> Step<'_, S> {
             && !mutant::is(Mutant::ProgressIgnored)
             && self.relation_of(peer) == Relation::Contains;
         let healing = self.healing();
-        if has_lost && healing.standing() == Standing::New {
+        if has_lost && healing.standing() == Standing::New && healing.finding.is_none() {
             healing.note_ensemble_exists();
         } else if has_lost
             && healing.finding.is_none()
