@@ -127,9 +127,9 @@ begin() {
 finish() {
     local rc=$? p
     trap - EXIT INT TERM USR1
-    kill "$WATCHDOG" 2>/dev/null
+    is_child "$WATCHDOG" && kill "$WATCHDOG" 2>/dev/null
     if declare -F cleanup >/dev/null; then cleanup >/dev/null 2>&1; fi
-    for p in "${PIDS[@]:-}"; do [ -n "$p" ] && end_process "$p" 2>/dev/null; done
+    for p in $(own_pids); do end_process "$p" 2>/dev/null; done
     [ -n "${SERVER_DIR:-}" ] && "$LIB/server" "$SERVER_DIR" stop >/dev/null 2>&1
     [ $((PASSED + FAILED + SKIPPED)) = 0 ] && fail "$NAME" "ended early with code $rc"
     if [ $FAILED = 0 ]; then
@@ -159,6 +159,14 @@ limited() {
     timeout -k 5 "$limit" "$@" 8>&- &
     PIDS+=("$!")
     wait "$!"
+}
+
+is_child() { grep -qsx "PPid:[[:space:]]*$$" "/proc/$1/status"; }
+
+# own_pids: those of PIDS that are still children of this shell. The id of an ended process may belong to another by now.
+own_pids() {
+    local pid
+    for pid in "${PIDS[@]}"; do ! is_child "$pid" || echo "$pid"; done
 }
 
 # running PID: it exists, and is no zombie.

@@ -30,6 +30,13 @@ class Runner(unittest.TestCase):
         script = "echo '3 passed, 1 failed, 2 skipped'; echo 'test result: ok. 5 passed; 0 failed; 1 ignored; 0 measured'"
         self.assertEqual(run(script)[0], (8, 1, 3))
 
+    def test_a_scenario_ends_its_own_process_and_spares_another_that_has_a_recorded_id(self):
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
+            script = f'. "{HERE}/common.sh"; begin test 600; spawn "$WORK/log" sleep 600; echo $SPAWNED; PIDS+=({other.pid}); pass test'
+            output = run(script)[1]
+            self.assertIsNone(other.poll())
+        self.assertFalse(is_alive(int(output.split()[0])))
+
     def test_the_exit_status_counts(self):
         self.assertEqual(run("true")[0], (1, 0, 0))
         self.assertEqual(run("kill -9 $$")[0], (0, 1, 0))

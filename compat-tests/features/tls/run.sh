@@ -154,5 +154,5 @@ for setting in "${SETTINGS[@]}"; do
     done
 done
 # All at once: each JVM takes its time to end.
-cleanup() { kill "${PIDS[@]}"; }
+cleanup() { kill $(own_pids); }
 verdicts tls timeout -k 5 400 python3 "$COMPAT/features/tls/compare.py" "$WORK" "$(classpath zookeeper)"
