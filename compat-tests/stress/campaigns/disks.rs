@@ -4,10 +4,9 @@
 use crate::Args;
 use crate::campaign::Campaign;
 use crate::server::{Place, Process};
-use crate::wire::Wire;
+use crate::wire::{Refusal, Wire};
 use rand::RngExt;
 use std::fs;
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -171,16 +170,19 @@ fn full_log(args: &Args, seed: u64) -> Result<String, String> {
         let place = campaign.place.copy_of_paths();
         let death = |mut process: Process| {
             let started = Instant::now();
-            // Full it is when nobody listens any more.
-            while TcpStream::connect(address).is_ok() {
+            while times_said(&place, FULL) == before {
                 process.alive()?;
                 if started.elapsed() > PATIENCE {
-                    return Err("a full disk and clients are still served".to_owned());
+                    return Err("the server does not report the full disk".to_owned());
                 }
                 std::thread::sleep(Duration::from_millis(20));
             }
             std::thread::sleep(Duration::from_secs(2));
             process.alive()?;
+            // The port stays open for `oxkeeper status`, but must give no client a session or an expiry.
+            if !matches!(Wire::open(address, None, 0), Err(Refusal::Unreachable(_))) {
+                return Err("the disk is full, and a client still gets a handshake".to_owned());
+            }
             match times_said(&place, FULL) - before {
                 1 => Ok(process),
                 times => Err(format!("'{FULL}' was said {times} times")),
