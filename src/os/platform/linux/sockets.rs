@@ -4,6 +4,7 @@ use socket2::{SockRef, Socket};
 use std::ffi::OsStr;
 use std::io;
 use std::net::{Ipv6Addr, Shutdown, TcpListener};
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::SocketAddr;
 use std::time::Duration;
