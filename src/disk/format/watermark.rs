@@ -123,7 +123,7 @@ pub(crate) struct Watermark {
 /// Whether the watermark is beside the files for which it was written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Origin {
-    /// The watermark and the snapshots are the original files, as far as their identities show.
+    /// The file identities show no sign that the watermark or the snapshots were copied or replaced.
     #[default]
     Original,
     /// The directory was copied while no log was open, so the logs must be complete.
