@@ -8,7 +8,7 @@ use super::{ReadTree, Storage};
 use crate::consensus::membership::startup::STATE_FILES;
 use crate::disk::format::epoch::valid_epoch;
 use crate::disk::fs::set_aside::remove_durably;
-use crate::disk::markers::{self, Markers, MemberState, RESCUE_JOURNAL, RESCUE_STAGING, STATE_COPY};
+use crate::disk::markers::{self, Markers, MemberState, Phase, RESCUE_JOURNAL, RESCUE_STAGING, STATE_COPY};
 use crate::disk::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -96,13 +96,11 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Whether all staged files still exist, and no other program has added a file.
-    pub(crate) fn can_install_rescue(&self, Journal { staged, replaced, .. }: &Journal) -> bool {
-        let (Ok(present), Ok(waiting)) = (self.data_file_names(), self.names_in(&self.rescue_staging())) else {
-            return false;
-        };
-        waiting.contains(RESCUE_JOURNAL)
+    pub(crate) fn can_install_rescue(&self, Journal { staged, replaced, .. }: &Journal) -> Result<bool, StoreError> {
+        let (present, waiting) = (self.data_file_names()?, self.names_in(&self.rescue_staging())?);
+        Ok(waiting.contains(RESCUE_JOURNAL)
             && present.is_subset(&(staged | replaced))
-            && staged.is_subset(&(&present | &waiting))
+            && staged.is_subset(&(&present | &waiting)))
     }
 
     /// Writes the new files and their journal. Returns the path that the snapshot will have.
@@ -168,17 +166,16 @@ impl<D: Disk> Storage<D> {
         Ok([aside(&dirs.snapshots), aside(&dirs.logs)].into_iter().filter(|dir| disk.is_dir(dir)).collect())
     }
 
-    /// At a start: finishes an interrupted installation, unless another program has used the directories since.
+    /// At a start: finishes an interrupted installation, unless its files have been changed or damaged since.
     pub(super) fn resume_rescue(&self) -> Result<(), StoreError> {
         let staging = self.rescue_staging();
-        let path = staging.join(RESCUE_JOURNAL);
-        if !self.disk.is_file(&path) {
+        if !self.disk.is_file(&staging.join(RESCUE_JOURNAL)) {
             return Ok(());
         }
-        let bytes = disk::read_small(&self.disk, &path, JOURNAL_BYTES_MAX);
-        let bytes = bytes.map_err(StoreError::io(&path, "read the file"))?;
-        let Some(journal) = serde_json::from_slice(&bytes).ok().filter(|journal| self.can_install_rescue(journal))
-        else {
+        let Some(journal) = self.usable_journal()? else {
+            if self.heals() {
+                return self.abandon_rescue();
+            }
             let why = "the server was interrupted while it saved its state from memory, and files have been changed or \
                        damaged since. A snapshot in this directory may be the only copy of the newest data: move this directory \
                        away, keep it, and follow \"Data files were removed under a running server\" in docs/troubleshooting.md \
@@ -188,6 +185,38 @@ impl<D: Disk> Storage<D> {
         let displaced = self.install_rescue(&journal)?;
         tracing::warn!(?displaced, "finished an interrupted save of the state from memory");
         Ok(())
+    }
+
+    /// `None` if the journal is damaged or outdated. What an operator can correct, such as a permission, is an error.
+    fn usable_journal(&self) -> Result<Option<Journal>, StoreError> {
+        let path = self.rescue_staging().join(RESCUE_JOURNAL);
+        let bytes = disk::read_small(&self.disk, &path, JOURNAL_BYTES_MAX);
+        let bytes = match bytes.map_err(StoreError::io(&path, "read the file")) {
+            Err(error) if error.is_damage() && self.heals() => return Ok(None),
+            bytes => bytes?,
+        };
+        let Ok(journal) = serde_json::from_slice(&bytes) else { return Ok(None) };
+        Ok(self.can_install_rescue(&journal)?.then_some(journal))
+    }
+
+    /// The directories may hold parts of two histories, so the member starts without data and syncs from the leader.
+    /// The staged files are kept.
+    fn abandon_rescue(&self) -> Result<(), StoreError> {
+        let staging = self.rescue_staging();
+        let mut names = (1u64..).map(|number| self.dirs.snapshots.join(format!("rescue-{number}")));
+        let kept = names.find(|dir| !self.disk.is_file(&dir.join(RESCUE_JOURNAL))).expect("the numbers do not end");
+        let staged = Dirs { snapshots: staging.clone(), logs: staging.clone() };
+        let promised = valid_epoch(&self.disk, &staged, EpochFile::Accepted).unwrap_or(0);
+        let accepted = self.epochs_without_data().accepted.max(promised);
+        let reason = format!("a save of the state from memory cannot be finished; see {}", kept.display());
+        self.update_record(|record| {
+            let state = self.member_state(record);
+            (state.phase, state.accepted) = (Phase::Replacing(reason), accepted..=accepted);
+        })?;
+        // The journal moves last, so that a start after a crash repeats these steps with the same directory.
+        let journal = BTreeSet::from([RESCUE_JOURNAL.to_owned()]);
+        self.move_files(&(&self.names_in(&staging)? - &journal), &staging, &kept)?;
+        self.move_files(&journal, &staging, &kept)
     }
 
     /// Empties the staging directory, beginning with the journal.
@@ -233,8 +262,9 @@ impl<D: Disk> Storage<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
     use crate::disk::SimDisk;
-    use crate::disk::markers::{Committed, Phase};
+    use crate::disk::markers::Committed;
     use crate::disk::procedures::tests::member;
     use crate::wire::proto::Zxid;
 
@@ -298,20 +328,60 @@ mod tests {
         }
     }
 
+    /// Changes that make a journal unusable.
+    const CHANGES: [fn(&SimDisk, &Path); 3] = [
+        |disk, staging| disk.install(&staging.with_file_name("log.300000001"), Vec::new()),
+        |disk, staging| disk.install(&staging.join(RESCUE_JOURNAL), b"{".into()),
+        |disk, staging| disk.remove(&staging.join("snapshot.100000001")).and_then(|()| disk.sync_dir(staging)).unwrap(),
+    ];
+
     #[test]
-    fn a_start_refuses_an_outdated_or_damaged_journal_and_moves_nothing() {
-        let changes: [fn(&SimDisk, &Path); 3] = [
-            |disk, staging| disk.install(&staging.with_file_name("log.300000001"), Vec::new()),
-            |disk, staging| disk.install(&staging.join(RESCUE_JOURNAL), b"{".into()),
-            |disk, staging| disk.remove(&staging.join("snapshot.100000001")).unwrap(),
-        ];
-        for change in changes {
-            let storage = replaced_directory(0);
+    fn a_standalone_server_refuses_an_unusable_journal_and_moves_nothing() {
+        for change in CHANGES {
+            let config = Config { data_dir: "/data".into(), data_log_dir: "/data".into(), ..Config::default() };
+            let storage = Storage::new(replaced_directory(0).disk, &config, || 0);
             stage(&storage).unwrap();
             change(&storage.disk, &storage.rescue_staging());
             let before = storage.data_file_names().unwrap();
             assert!(storage.open(|_| Ok(())).unwrap_err().to_string().contains("move this directory away"));
             assert_eq!(storage.data_file_names().unwrap(), before);
+        }
+    }
+
+    #[test]
+    fn a_member_keeps_its_journal_while_a_directory_cannot_be_listed() {
+        let storage = replaced_directory(0);
+        stage(&storage).unwrap();
+        let without_logs = storage.in_dirs(Dirs { logs: "/absent".into(), ..storage.dirs.clone() });
+        assert!(without_logs.resume_rescue().unwrap_err().to_string().contains("/absent"));
+        storage.open(|_| Ok(())).unwrap();
+        assert_eq!(storage.load().unwrap().tree.zxid(), OWN);
+    }
+
+    #[test]
+    fn a_member_with_an_unusable_journal_starts_without_data_and_keeps_its_files_and_its_epoch() {
+        let read_error: fn(&SimDisk, &Path) = |disk, staging| disk.set_unreadable(Some(&staging.join(RESCUE_JOURNAL)));
+        for change in CHANGES.into_iter().chain([read_error]) {
+            for calls in 0.. {
+                let storage = replaced_directory(calls);
+                let (disk, staging) = (&storage.disk, storage.rescue_staging());
+                stage(&storage).unwrap();
+                disk.install(&staging.join("acceptedEpoch"), b"12".into());
+                change(disk, &staging);
+                let (in_place, staged) = (storage.data_file_names().unwrap(), storage.names_in(&staging).unwrap());
+                disk.burn_fuse(calls);
+                let is_done = storage.open(|_| Ok(())).is_ok();
+                disk.power_cut();
+
+                storage.open(|_| Ok(())).unwrap();
+                assert!(storage.load().unwrap().loss.unwrap().contains("rescue-"), "call {calls}");
+                assert_eq!(valid_epoch(disk, &storage.dirs, EpochFile::Accepted), Some(12), "call {calls}");
+                assert!(in_place.is_subset(&storage.data_file_names().unwrap()), "call {calls}");
+                assert_eq!(storage.names_in(&staging.with_file_name("rescue-1")).unwrap(), staged, "call {calls}");
+                if is_done {
+                    break;
+                }
+            }
         }
     }
 }

@@ -172,7 +172,7 @@ impl Rescue {
         let _lock = FolderLock::take(dirs)?;
         let (storage, now_ms) = (self.snapshotter.storage(), jiff::Timestamp::now().as_millisecond());
         let state = storage.rescue_state(&locked(&self.observed), self.host.persistent_state(), self.host.is_partial());
-        let usable = staged.take().filter(|(_, journal)| storage.can_install_rescue(journal));
+        let usable = staged.take().filter(|(_, journal)| storage.can_install_rescue(journal).unwrap_or(false));
         let usable = usable.map_or_else(|| storage.stage_rescue(self.host.tree(), &state, now_ms), Ok);
         // Remove the files of a failed attempt, because the disk may be full.
         let (snapshot, journal) = &*staged.insert(usable.inspect_err(|_| drop(storage.discard_rescue()))?);
