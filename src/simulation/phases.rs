@@ -143,6 +143,8 @@ impl World {
         let has_grown =
             |p: &Process| !self.plan.grows || p.active().is_some_and(|all| all.members.len() == self.nodes.len());
         self.all_processes(|p| p.commits() && !p.status.is_stopping && p.epoch() == epoch && has_grown(p))
+            // After a disaster, two leaders can have used the same epoch.
+            && self.all_processes(|p| p.role.leader == first.role.leader)
             && self.nodes.iter().filter(|node| node.process.as_ref().is_some_and(|p| p.is_leader)).count() <= 1
     }
 

@@ -27,7 +27,7 @@ pub struct RoleView {
     /// Unique in a run.
     number: u64,
     /// The number of the role of its leader, which may be its own.
-    pub(super) leader: Option<u64>,
+    pub leader: Option<u64>,
     pub(super) ripening: Option<Ripening>,
     /// The epoch that it has chosen as leader.
     epoch: Option<i64>,
