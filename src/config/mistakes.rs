@@ -1,9 +1,10 @@
 //! Settings that Apache ZooKeeper takes literally or ignores, although they are surely mistakes. They keep their
 //! meaning, and get a warning. Must not change a value.
 
+use super::REACTORS_MAX;
 use super::keys::Source;
 use super::table::{ENTRIES, name};
-use super::value::Reading;
+use super::value::{Reading, Value};
 
 /// A misspelt key has at most one wrong letter in this many.
 const LETTERS_PER_TYPO: usize = 5;
@@ -31,6 +32,10 @@ pub(super) fn in_value(key: &str, reading: Reading, value: &str) -> Option<&'sta
                 return None;
             }
         }
+        _ if key == name::reactor_threads => match reading.read(value) {
+            Ok(Value::Int(count)) if count > REACTORS_MAX as i64 => "is too large; 64 is used",
+            _ => return None,
+        },
         _ => return None,
     })
 }

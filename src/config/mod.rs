@@ -48,3 +48,6 @@ pub use system::{SystemProperties, SystemProperty};
 pub use table::{Config, ENTRIES};
 pub(crate) use value::address_literal;
 pub use value::{AuditFormat, ClientAuth, PeerType, Reading, Secret, SnapshotCompression, StoreType};
+
+/// The most reactors that a server has. Each has one bit in a 64-bit wake-up mask.
+pub(crate) const REACTORS_MAX: usize = u64::BITS as usize;

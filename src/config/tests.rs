@@ -171,6 +171,12 @@ fn small_numbers_are_raised_with_a_warning() {
 }
 
 #[test]
+fn too_many_reactor_threads_cause_a_warning() {
+    warns(&load("reactorThreads=65"), "reactorThreads", "64 is used");
+    assert!(notes(&load("reactorThreads=64"), "reactorThreads").is_empty());
+}
+
+#[test]
 fn each_boolean_key_has_its_own_syntax() {
     assert!(load("extendedTypesEnabled=TRUE").extended_types_enabled);
     assert!(!load("digest.enabled=no").digest_enabled);

@@ -27,7 +27,7 @@ use super::disk_threads::log_thread::Log;
 use super::locked;
 use super::peers::{Link, Loan};
 use super::tree_lock::TreeLock;
-use crate::config::Ensemble;
+use crate::config::{Ensemble, REACTORS_MAX};
 use crate::consensus::membership::Membership;
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::disk::RealDisk;
@@ -48,9 +48,6 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use tokio::sync::mpsc;
 use watch_totals::WatchTotals;
-
-/// The most reactors that a server has.
-pub(super) const REACTORS_MAX: usize = u64::BITS as usize;
 
 /// The state that all threads of a server share.
 pub(super) struct Driver {
