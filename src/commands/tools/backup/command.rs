@@ -124,8 +124,8 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
 /// Locks the backup, and begins or continues it.
 fn copy(args: &Backup, from: &Dirs, backup: &Path) -> Result<(HistoryCopy, Target, FolderLock), Failure> {
     let held = in_use::evidence(from);
-    if let Some(sign) = &held {
-        print_diagnostic(&format!("a server is using the directory ({sign}): its files are read while it writes"));
+    if held.is_some() {
+        print_diagnostic("Backing up a running server; it does not need to stop");
     }
     if Manifest::read(backup)?.is_none() && !is_new(backup)? {
         let why = "the directory is not empty and is not a backup: name a new directory";

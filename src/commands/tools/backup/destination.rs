@@ -177,7 +177,8 @@ fn leftovers(dirs: &Dirs) -> Result<Vec<PathBuf>, Failure> {
             let was_moved = identity(&path).is_some_and(|identity| moved.lines().any(|line| line == identity));
             if !was_moved && name != WATERMARK && !MARKERS.contains(&name.as_str()) {
                 return Err(Failure::new(format!(
-                    "{}: the directory is not empty ({name}): move its content away first. Nothing was changed",
+                    "{}: the directory is not empty ({name}): move its content away first, or use --replace to \
+                     replace the data of the whole ensemble. Nothing was changed",
                     dir.display()
                 )));
             }

@@ -116,8 +116,9 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     if let Some(config) = replaced {
         if config.is_quorum() {
             print_diagnostic(
-                "Start this member, and the others once it answers: they take its data. Members that run Apache \
-                 ZooKeeper or an earlier release need `oxkeeper recover --rejoin --yes` with their zoo.cfg first",
+                "All other members must be stopped: a quorum that still serves cancels the restore. Start this member, \
+                 and the others once it answers: they take its data. Members that run Apache ZooKeeper or an earlier \
+                 release need `oxkeeper recover --rejoin --yes` with their zoo.cfg first",
             );
         }
     } else if args.new_ensemble {

@@ -342,7 +342,7 @@ fn existing_data_is_never_overwritten() {
     assert_eq!(back_up(root.path(), &[]).0, 0);
     let before = contents(&root.path().join("data"));
     let refused = restore(root.path(), "data", &[]).unwrap_err();
-    assert!(refused.contains("move its content away first"), "{refused}");
+    assert!(refused.contains("move its content away first, or use --replace"), "{refused}");
     let data = name(&root.path().join("data"));
     let (code, _, error_text) = text(&["backup", &data, &data]);
     assert!(code == 1 && error_text.contains("the server's own data directory"), "{error_text}");
