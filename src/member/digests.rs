@@ -253,6 +253,11 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
+    pub(super) fn share_fingerprint_now(&mut self) {
+        self.member.digests.share_ms = self.now.ms();
+        self.share_fingerprint();
+    }
+
     /// Runs with the periodic checks.
     pub(super) fn share_fingerprint(&mut self) {
         if self.now.ms() >= self.member.digests.share_ms && !self.has_faulty_tree() {

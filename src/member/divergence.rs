@@ -7,6 +7,8 @@
 //! - The votes of a quorum carry this member's fingerprint: it is right, and may lead.
 //! - Until then it is no candidate. Only if the others elect no leader does it offer its log, and never its tree. Each
 //!   follower compares fingerprints before it acknowledges NEWLEADER, so this member then serves only if it is right.
+//!
+//! A snapshot makes a learner agree without a comparison, so a serving leader first lets its followers check its tree.
 
 use super::digests::Mismatch;
 use super::guard::Guard;
@@ -14,11 +16,11 @@ use super::role::{Looking, Role};
 use super::{Quorum, SharedTree, Step};
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::extension::{Extension, Field};
-use crate::consensus::zab::{ServerId, Voters};
+use crate::consensus::zab::{LinkId, ServerId, Voters};
 use crate::mutant::{self, Mutant};
 use crate::state::tree::{Fingerprint, Tree};
 use crate::wire::proto::Zxid;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a voter is no candidate after it has voted for a leader from which this member has diverged.
 const SUPPORTER_TIMEOUT_MS: i64 = 5_000;
@@ -30,6 +32,20 @@ pub(super) struct Divergence {
     voters: BTreeMap<ServerId, VoterTree>,
     /// The tree has been rebuilt, so another rebuild would show nothing new.
     is_rebuilt: bool,
+    /// The voters that have left this serving leader over a dispute, and have not begun another sync.
+    disputed_by: BTreeSet<ServerId>,
+}
+
+/// The comparison of a serving leader's tree by its followers, before a SNAP sync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TreeCheck {
+    NotBegun,
+    /// The pings of `round` follow the leader's fingerprint. A follower that differs leaves instead of answering.
+    Running {
+        round: i64,
+        until_ms: i64,
+    },
+    Over,
 }
 
 /// What a voter's last vote has said about its tree.
@@ -283,6 +299,45 @@ impl<S: SharedTree> Step<'_, S> {
         })
     }
 
+    /// A sync of `member` begins. An Apache ZooKeeper learner gets its snapshot at once, as from a leader of its own kind.
+    pub(super) fn plan_tree_check(&mut self, link: LinkId, member: ServerId) -> TreeCheck {
+        self.member.quorum().divergence.disputed_by.remove(&member);
+        let has_extension = self.member.role.leading().is_some_and(|leading| leading.learners.has_extension(link));
+        if has_extension && self.member.settings.self_healing { TreeCheck::NotBegun } else { TreeCheck::Over }
+    }
+
+    /// The wait is limited, because the leader may need this learner for its quorum. If a voter has disputed the tree by
+    /// then, the leader rebuilds it instead of sending it.
+    pub(super) fn continue_tree_check(&mut self, check: TreeCheck) -> TreeCheck {
+        let now_ms = self.now.ms();
+        match check {
+            TreeCheck::NotBegun if self.member.is_in_epoch() => {
+                self.share_fingerprint_now();
+                let (leader, mut out) = (&mut self.member.role.as_leader().leader, Vec::new());
+                let round = leader.next_round();
+                leader.confirm_leadership(&mut out);
+                self.perform(out);
+                self.continue_tree_check(TreeCheck::Running {
+                    round,
+                    until_ms: now_ms + self.member.settings.health.unit_ms,
+                })
+            }
+            TreeCheck::Running { round, .. } if self.member.role.as_leader().leader.has_led_in(round) => {
+                TreeCheck::Over
+            }
+            TreeCheck::Running { until_ms, .. } if now_ms >= until_ms => {
+                let Some(&voter) = self.member.quorum().divergence.disputed_by.first() else { return TreeCheck::Over };
+                self.doubt_tree(voter);
+                check
+            }
+            _ => check,
+        }
+    }
+
+    fn doubt_tree(&self, voter: ServerId) {
+        self.shared.read(|tree| tree.set_fault(format!("it differed from that of server.{voter}")));
+    }
+
     /// Adds this member's fingerprint and its dispute to a vote.
     pub(super) fn describe_tree(&mut self, mut extension: Extension) -> Extension {
         let is_whole = matches!(self.member.role, Role::Looking(..)) && !self.member.is_partial;
@@ -297,19 +352,23 @@ impl<S: SharedTree> Step<'_, S> {
     /// Takes in what a vote says about its sender's tree. A leader that has lost its quorum to a dispute rebuilds its own.
     pub(super) fn tree_described(&mut self, from: ServerId, extension: Option<&Extension>) {
         let may_rebuild = matches!(self.member.role, Role::Looking(..) | Role::Leading(_));
-        let applies = self.member.settings.self_healing && !self.member.is_in_epoch();
+        let (applies, is_in_epoch) = (self.member.settings.self_healing, self.member.is_in_epoch());
         let Quorum { me, divergence, election, .. } = self.member.quorum();
         let Some(Extension(fields)) = extension.filter(|_| applies && election.membership().is_voter(from)) else {
             return;
         };
+        let is_disputed = fields.contains(&Field::Dispute(*me));
+        if is_in_epoch {
+            return divergence.disputed_by.extend(is_disputed.then_some(from));
+        }
         let has_dispute = fields.iter().any(|field| matches!(field, Field::Dispute(_)));
         for field in fields {
             if let Field::Fingerprint(last, sums) = *field {
                 divergence.voters.insert(from, VoterTree { last, fingerprint: sums.into(), has_dispute });
             }
         }
-        if may_rebuild && !divergence.is_rebuilt && fields.contains(&Field::Dispute(*me)) {
-            self.shared.read(|tree| tree.set_fault(format!("it differed from that of server.{from}")));
+        if may_rebuild && !divergence.is_rebuilt && is_disputed {
+            self.doubt_tree(from);
         }
         self.review_dispute();
     }

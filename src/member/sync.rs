@@ -2,6 +2,7 @@
 //! `zab/history/diff_trunc_snap.rs` chooses DIFF, TRUNC or SNAP, and `zab::catch_up` orders the steps; this module
 //! paces the steps and limits how many syncs run at once.
 
+use super::divergence::TreeCheck;
 use super::role::Role;
 use super::{Output, SharedTree, Step, Transfer};
 use crate::consensus::zab::catch_up::{CatchUp, Next};
@@ -28,6 +29,7 @@ struct Sync {
     peer: Zxid,
     catch_up: CatchUp,
     permit: Permit,
+    tree_check: TreeCheck,
     /// When the next step is due; `None` during a transfer.
     due_ms: Option<i64>,
 }
@@ -93,7 +95,8 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn begin_sync(&mut self, link: LinkId, member: ServerId, peer: Zxid) {
         let sends_snapshot = self.member.settings.force_snapshot_sync || self.must_send_snapshot(link, peer);
         let catch_up = CatchUp::new(if sends_snapshot { Zxid(-1) } else { peer });
-        let sync = Sync { member, peer, catch_up, permit: Permit::None, due_ms: Some(self.now.ms()) };
+        let tree_check = self.plan_tree_check(link, member);
+        let sync = Sync { member, peer, catch_up, permit: Permit::None, tree_check, due_ms: Some(self.now.ms()) };
         self.learner_links().syncs.insert(link, sync);
     }
 
@@ -126,7 +129,7 @@ impl<S: SharedTree> Step<'_, S> {
         let sync = self.sync(link);
         let (member, peer) = (sync.member, sync.peer);
         sync.due_ms = Some(retry_ms);
-        if !self.acquire_permit(link) {
+        if !self.acquire_permit(link) || self.awaits_tree_check(link) {
             return;
         }
         let mut out = Vec::new();
@@ -161,11 +164,19 @@ impl<S: SharedTree> Step<'_, S> {
                 }
                 tracing::info!(member, %peer, upto = %head.zxid, "SNAP sync: sending a snapshot");
                 self.send(link, head.encode());
+                self.sync(link).tree_check = TreeCheck::Over;
                 Transfer::Snapshot
             }
         };
         self.sync(link).due_ms = None;
         self.emit(Output::Transfer { link, what });
+    }
+
+    fn awaits_tree_check(&mut self, link: LinkId) -> bool {
+        let Sync { permit: Permit::Held(Kind::Snap), tree_check, .. } = *self.sync(link) else { return false };
+        let tree_check = self.continue_tree_check(tree_check);
+        self.sync(link).tree_check = tree_check;
+        matches!(tree_check, TreeCheck::Running { .. })
     }
 
     fn next_sync_step(&mut self, link: LinkId, out: &mut Vec<zab::Output>) -> Result<Next, Violation> {

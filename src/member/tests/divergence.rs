@@ -357,6 +357,47 @@ fn a_disputed_leader_rebuilds_its_tree_once_and_only_without_a_quorum() {
     assert_eq!(rebuilds(&world), 1);
 }
 
+/// Server 2 follows this leader, and server 3 connects and needs a snapshot.
+fn leader_asked_for_snapshot(has_extension: bool) -> World {
+    let mut world = World::leader();
+    world.member.settings.force_snapshot_sync = true;
+    world.greet(3, kind::FOLLOWERINFO);
+    for link in if has_extension { 2..4 } else { 2..3 } {
+        world.member.role.learners().unwrap().set_extension(link);
+    }
+    world.peer_sends(3, kind::ACKEPOCH, Zxid::ZERO, &0i32.to_bytes());
+    world.advance(0);
+    world
+}
+
+fn sends_snapshot_within(world: &mut World, ms: i64) -> bool {
+    world.advance(ms);
+    world.peer_reads(3, kind::SNAP).is_some()
+}
+
+#[test]
+fn a_serving_leader_sends_a_snapshot_once_a_quorum_has_compared_its_tree() {
+    let mut world = leader_asked_for_snapshot(true);
+    assert!(!sends_snapshot_within(&mut world, 0));
+    let kinds = Vec::from_iter(world.sent[&2].iter().rev().take(2).map(|packet| packet.kind));
+    assert_eq!(kinds, [kind::PING, extension::PACKET]);
+    world.answer_pings(2);
+    assert!(sends_snapshot_within(&mut world, 20));
+    assert!(sends_snapshot_within(&mut leader_asked_for_snapshot(false), 0));
+}
+
+#[test]
+fn without_a_quorum_a_serving_leader_sends_its_snapshot_later_unless_a_voter_disputes_it() {
+    for is_disputed in [false, true] {
+        let mut world = leader_asked_for_snapshot(true);
+        let unit_ms = world.member.settings.health.unit_ms;
+        world.peer_closes(2);
+        vote(&mut world, 2, (2, z(1), 0), Vec::from_iter(is_disputed.then_some(Field::Dispute(1))));
+        assert!(!sends_snapshot_within(&mut world, unit_ms - 20));
+        assert_eq!((sends_snapshot_within(&mut world, 40), rebuilds(&world)), (!is_disputed, is_disputed.into()));
+    }
+}
+
 #[test]
 fn an_idle_standalone_server_finds_a_flipped_bit_and_serves_its_files() {
     for bug in [Some(Mutant::MemoryNotVerified), None] {
