@@ -213,6 +213,10 @@ impl<D: Disk> Storage<D> {
             let state = self.member_state(record);
             (state.phase, state.accepted) = (Phase::Replacing(reason), accepted..=accepted);
         })?;
+        if !self.disk.is_dir(&kept) {
+            self.disk.create_dir(&kept).map_err(StoreError::io(&kept, "create the directory"))?;
+        }
+        self.sync_dir(&self.dirs.snapshots)?;
         // The journal moves last, so that a start after a crash repeats these steps with the same directory.
         let journal = BTreeSet::from([RESCUE_JOURNAL.to_owned()]);
         self.move_files(&(&self.names_in(&staging)? - &journal), &staging, &kept)?;
