@@ -219,15 +219,20 @@ impl<S: SharedTree> Step<'_, S> {
         let divergence = self.end_divergence_by_snapshot();
         self.begin_changes();
         let healing = self.healing();
+        // A snapshot does not show its epochs, so a crash right after the installation would lose them.
+        let leaders = healing.offer.lineage.as_ref().map(|leaders| leaders.up_to(snapshot.zxid()).chosen_at(0));
         let Some((reason, is_only_copy)) = healing.offer.replacement.take().or(divergence) else {
             // After a crash the record must fit the old files as well as the new ones.
+            let own = &healing.state.lineage;
+            let continued =
+                leaders.filter(|it| it.relation_to(own) == Relation::Contains).and_then(|it| own.merged(&it));
             let shared = if healing.offer.is_verified { healing.commitment.zxid() } else { Zxid::ZERO };
-            healing.state.lineage = healing.state.lineage.up_to(shared.min(snapshot.zxid()));
+            healing.state.lineage = continued.unwrap_or_else(|| own.up_to(shared.min(snapshot.zxid())));
             healing.state.standalone_after = None;
             return self.save_member_state();
         };
         (healing.finding, healing.guard, healing.state.disputed) = (None, None, None);
-        (healing.state.phase, healing.state.lineage) = (Phase::Replacing(reason.clone()), Lineage::default());
+        (healing.state.phase, healing.state.lineage) = (Phase::Replacing(reason.clone()), leaders.unwrap_or_default());
         // A repair that is interrupted must not leave this member open to a foreign leader.
         if !healing.offer.is_verified || healing.yields_to_ms.is_some() {
             healing.commitment.forget();

@@ -141,6 +141,24 @@ fn a_repair_within_the_same_history_keeps_the_committed_zxid() {
     assert_eq!(world.member.persistent_state().unwrap().1.committed.zxid, z(3).0);
 }
 
+#[test]
+fn the_leaders_lineage_is_saved_before_its_snapshot_is_installed() {
+    let (empty, forked) = (Setup::ensemble(&[1, 2, 3], &[]).start(), member(|_| {}).start());
+    // The last two transactions of a member are not in the history [3, 1].
+    for (mut world, counts, end) in [
+        (empty, [5, 1], Zxid::new(2, 1)),
+        (member(|_| {}).start(), [5, 1], Zxid::new(2, 1)),
+        (after_standalone_run(), [3, 1], Zxid::new(2, 1)),
+        (forked, [3, 1], z(3)),
+    ] {
+        offers(&mut world, peer(OURS, &counts));
+        keeps_only_copy(&mut world, written(OURS, &counts));
+        let saved = world.member.persistent_state().unwrap().1.state.unwrap().lineage;
+        assert_eq!((saved.end(), saved.entries().len()), (end, end.epoch() as usize));
+        assert_eq!(written(OURS, &counts).lineage().relation_to(&saved), crate::lineage::Relation::Contains);
+    }
+}
+
 fn after_standalone_run() -> World {
     member(|state| state.standalone_after = Some(z(3).0)).start()
 }
