@@ -197,9 +197,11 @@ impl<D: Disk> Storage<D> {
             }
             record.files.log_dir = markers::separate_log_dir(dirs);
             let recorded = record.markers.state.as_ref().and_then(|state| state.current);
+            // A member that is stopped during its first sync has the ensemble's data, and no current epoch yet.
+            let was_syncing = last.epoch() > 0 && self.valid_epoch(EpochFile::Accepted) > Some(0);
             if config.is_quorum() {
                 repair = EpochRepair::plan(disk, dirs, record.markers.state.as_ref(), last);
-            } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) {
+            } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) || was_syncing {
                 let MemberState { standalone_after: after, standalone_idle_until: idle_until, .. } =
                     self.member_state(record);
                 if after.is_none() || tree.last_write().0 <= *idle_until {

@@ -442,6 +442,16 @@ fn a_lost_or_changed_marker_of_an_interrupted_snap_sync_is_noticed() {
     assert_starts(&server, &Start::Whole(1));
 }
 
+#[test]
+fn a_standalone_run_is_recorded_on_a_member_that_has_not_finished_its_first_sync() {
+    for (accepted, after) in [(4, Some(zxid(3).0)), (0, None)] {
+        let server = stopped(0, false);
+        server.write_epoch(EpochFile::Accepted, accepted).unwrap();
+        assert_eq!(start(&server), Start::Whole(3));
+        assert_eq!(server.markers().state.and_then(|state| state.standalone_after), after);
+    }
+}
+
 /// A member on a directory that release 23a6941 has written.
 fn released(name: &str) -> Server {
     let server = configured(&SimDisk::new(0), true, "/data");
