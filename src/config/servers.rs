@@ -354,6 +354,11 @@ impl Ensemble {
         self.members.values().filter(|member| member.role == PeerType::Participant)
     }
 
+    /// Whether this server votes with a weight above 0, which a leader needs.
+    pub(crate) fn may_lead(&self, id: i64) -> bool {
+        self.voters().any(|voter| voter.id == id) && (!self.is_hierarchical() || self.weight(id) > 0)
+    }
+
     /// The members that do not vote.
     pub fn observers(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| member.role == PeerType::Observer)

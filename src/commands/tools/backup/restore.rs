@@ -140,8 +140,8 @@ fn config_to_replace(file: &Path) -> Result<Config, Failure> {
         return Err(refusal("with --replace, name the server's zoo.cfg"));
     }
     let config = Config::load(file, &SystemProperties::default()).map_err(|error| refusal(&error.to_string()))?;
-    if config.is_quorum() && !config.more.ensemble.voters().any(|voter| Some(voter.id) == config.more.my_id) {
-        return Err(refusal("this member is not a voter and cannot lead: use --replace on a voter"));
+    if config.is_quorum() && !config.more.my_id.is_some_and(|id| config.more.ensemble.may_lead(id)) {
+        return Err(refusal("this member is not a voter, or has weight 0, and cannot lead: use --replace on another"));
     }
     if config.is_quorum() && !config.self_healing_enabled() {
         return Err(refusal(

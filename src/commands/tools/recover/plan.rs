@@ -251,8 +251,8 @@ impl<'a> Plan<'a> {
 /// A warning if the other members will not take the chosen member's data by themselves.
 fn ineffective_choice(member: &Member) -> Option<String> {
     let list = member.configured.as_ref().filter(|list| list.voters().next().is_some())?;
-    let why = match (list.voters().any(|voter| Some(voter.id) == member.id), member.heals) {
-        (false, _) => "it is not a voter and cannot lead: make it a participant in the server list first",
+    let why = match (member.id.is_some_and(|id| list.may_lead(id)), member.heals) {
+        (false, _) => "it is not a voter, or has weight 0, and cannot lead: change that in the server list first",
         (true, false) => "with selfHealing.enabled=false, run `oxkeeper recover --rejoin` on each other member",
         (true, true) => return None,
     };

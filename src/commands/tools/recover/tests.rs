@@ -474,6 +474,7 @@ fn a_restore_that_cannot_succeed_replaces_nothing() {
     for (more, zxid, why) in [
         ("", "0x100000009", "is not in the data"),
         (":observer", "0x100000002", "not a voter"),
+        ("\ngroup.1=1:2:3\nweight.3=0", "0x100000002", "weight 0"),
         ("\nselfHealing.enabled=false", "0x100000002", "--new-ensemble"),
     ] {
         let (file, before) = (member.configure(3, more), contents(member.dir.path()));
