@@ -226,6 +226,8 @@ impl World {
                 p.disk.is_syncing = true;
                 self.finish_snapshot(p);
                 p.shared.tree.replace(empty_tree());
+                // The core may have refused the last snapshot.
+                p.disk.received = None;
                 p.disk.incoming = Some(Incoming { link, zxid, bytes: Vec::new(), progress_at: self.now });
                 return self.later(p.n, INIT_MS, 0, Task::SnapshotTimeout(self.now));
             }
