@@ -201,7 +201,7 @@ impl World {
         stalled.into_iter().for_each(|(wire, side)| self.at(self.now + 1, Event::Wire { wire, side }));
         // The election connection is made again, and the newest notification is sent on it.
         if let Some(notification) = self.nodes[from].process.as_ref().and_then(|p| p.sent_votes.get(&to)) {
-            self.at(self.now + 2, Event::Vote { from, to, notification: Box::new(notification.clone()) });
+            self.transmit_vote(from, to, notification.clone());
         }
     }
 
@@ -212,12 +212,19 @@ impl World {
         if self.nodes[to].process.is_none() && !self.cut.contains(&(from, to)) {
             self.later(from, 1, 4, Task::Unreachable(to as ServerId + 1));
         }
-        // The same latency for all keeps their order.
-        self.at(self.now + 2, Event::Vote { from, to, notification: Box::new(notification) });
+        self.transmit_vote(from, to, notification);
     }
 
-    pub fn vote_arrives(&mut self, from: usize, to: usize, notification: Ballot) {
-        if self.cut.contains(&(from, to)) {
+    fn transmit_vote(&mut self, from: usize, to: usize, notification: Ballot) {
+        let incarnations = [from, to].map(|n| self.nodes[n].incarnation);
+        // The same latency for all keeps their order.
+        self.at(self.now + 2, Event::Vote { from, to, incarnations, notification: Box::new(notification) });
+    }
+
+    pub fn vote_arrives(&mut self, from: usize, to: usize, incarnations: [u64; 2], notification: Ballot) {
+        let runs = |n: usize, incarnation| self.nodes[n].process.is_some() && self.nodes[n].incarnation == incarnation;
+        // No connection outlasts the processes at both of its ends.
+        if self.cut.contains(&(from, to)) || !runs(from, incarnations[0]) && !runs(to, incarnations[1]) {
             return self.count(Fault::VoteLost);
         }
         if let Some(p) = self.nodes.get_mut(to).and_then(|node| node.process.as_mut()) {

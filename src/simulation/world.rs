@@ -30,6 +30,8 @@ pub enum Event {
     Vote {
         from: usize,
         to: usize,
+        /// Those of the sender and the recipient, when the vote was sent.
+        incarnations: [u64; 2],
         notification: Box<Ballot>,
     },
     /// Messages arrive at this side of a quorum connection.
@@ -251,7 +253,9 @@ impl World {
                     self.run_task(node, task);
                 }
             }
-            Event::Vote { from, to, notification } => self.vote_arrives(from, to, *notification),
+            Event::Vote { from, to, incarnations, notification } => {
+                self.vote_arrives(from, to, incarnations, *notification)
+            }
             Event::Wire { wire, side } => self.messages_arrive(wire, side),
             Event::Client(c) => self.client_acts(c),
             Event::ToClient(connection) => self.client_receives(connection),
