@@ -110,8 +110,10 @@ impl Check<'_> {
         // A Java server leaves no marker of an incomplete SNAP sync, so the digests of its fuzzy range look wrong.
         let looks_damaged = files.has_leftovers
             && !files.is_whole_at(files.transactions.last().map_or(Zxid::ZERO, |it| it.0).min(files.durable));
+        // An interrupted SNAP sync renames the newest logs first, so a damaged older one may now be the last.
+        let is_damaged = files.is_damaged || files.has_old_damage && files.installing.is_some();
         let may_differ = files.is_diverged || has_doubts || files.is_harmed && has_replacement;
-        let is_intact = !files.is_damaged && !may_differ && !looks_damaged;
+        let is_intact = !is_damaged && !may_differ && !looks_damaged;
         files.suffer();
         (files.is_lost, files.is_damaged, files.accepted_epoch, files.current_epoch) = (true, true, -1, -1);
         self.note(n, "gives up its files", 0, 0);
