@@ -200,7 +200,7 @@ impl<D: Disk> Storage<D> {
     }
 
     /// The directories may hold parts of two histories, so the member starts without data and syncs from the leader.
-    /// The staged files are kept.
+    /// The files that are still staged are kept.
     fn abandon_rescue(&self) -> Result<(), StoreError> {
         let staging = self.rescue_staging();
         let mut names = (1u64..).map(|number| self.dirs.snapshots.join(format!("rescue-{number}")));
@@ -209,10 +209,18 @@ impl<D: Disk> Storage<D> {
         let promised = valid_epoch(&self.disk, &staged, EpochFile::Accepted).unwrap_or(0);
         let accepted = self.epochs_without_data().accepted.max(promised);
         let reason = format!("a save of the state from memory cannot be finished; see {}", kept.display());
+        // The record that is in place may be missing, or belong to another ensemble.
+        let Markers { state: own, committed } = Markers::read(&self.disk, &staged);
         self.update_record(|record| {
+            record.markers.state = own.or(record.markers.state.take());
             let state = self.member_state(record);
-            (state.phase, state.accepted) = (Phase::Replacing(reason), accepted..=accepted);
+            (state.phase, state.accepted) = (Phase::Replacing(reason.clone()), accepted..=accepted);
+            state.lineage = std::mem::take(&mut state.lineage).chosen_at(0);
         })?;
+        if self.disk.is_file(&staging.join(markers::COMMITTED)) {
+            self.lower_committed(&committed)?;
+        }
+        markers::mark_data_lost(&self.disk, &self.dirs, &reason)?;
         if !self.disk.is_dir(&kept) {
             self.disk.create_dir(&kept).map_err(StoreError::io(&kept, "create the directory"))?;
         }
@@ -376,11 +384,16 @@ mod tests {
                 disk.burn_fuse(calls);
                 let is_done = storage.open(|_| Ok(())).is_ok();
                 disk.power_cut();
+                let guards = [staging.join(RESCUE_JOURNAL), staging.with_file_name(markers::DATA_LOST)];
+                assert!(guards.iter().any(|path| disk.is_file(path)), "release 23a6941 would start after call {calls}");
 
                 storage.open(|_| Ok(())).unwrap();
                 assert!(storage.load().unwrap().loss.unwrap().contains("rescue-"), "call {calls}");
                 assert_eq!(valid_epoch(disk, &storage.dirs, EpochFile::Accepted), Some(12), "call {calls}");
-                assert!(in_place.is_subset(&storage.data_file_names().unwrap()), "call {calls}");
+                let Markers { state, committed } = storage.markers();
+                assert_eq!((state.unwrap().standalone_after, committed.zxid), (Some(1), OWN.0), "call {calls}");
+                let removed = &in_place - &storage.data_file_names().unwrap();
+                assert_eq!(Vec::from_iter(removed), ["currentEpoch"], "call {calls}");
                 assert_eq!(storage.names_in(&staging.with_file_name("rescue-1")).unwrap(), staged, "call {calls}");
                 if is_done {
                     break;
