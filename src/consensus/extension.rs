@@ -65,7 +65,7 @@ pub enum Field {
     /// The checksums of the sender's znodes, ACLs and sessions after it applied this transaction.
     Fingerprint(Zxid, [u32; 3]),
     /// In a vote: the sender's tree diverged from this leader's, but matches the sender's own snapshot and logs. So the
-    /// leader's tree may be the faulty one.
+    /// leader's tree may be the faulty one. On the quorum port: the sender has found a mismatch, and is leaving.
     Dispute(ServerId),
     Summary(Box<Summary>),
     /// The last committed transaction that each voter has acknowledged.

@@ -16,11 +16,11 @@ use super::role::{Looking, Role};
 use super::{Quorum, SharedTree, Step};
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::extension::{Extension, Field};
-use crate::consensus::zab::{LinkId, ServerId, Voters};
+use crate::consensus::zab::{LEADER, LinkId, ServerId, Voters};
 use crate::mutant::{self, Mutant};
 use crate::state::tree::{Fingerprint, Tree};
 use crate::wire::proto::Zxid;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// How long a voter is no candidate after it has voted for a leader from which this member has diverged.
 const SUPPORTER_TIMEOUT_MS: i64 = 5_000;
@@ -32,15 +32,15 @@ pub(super) struct Divergence {
     voters: BTreeMap<ServerId, VoterTree>,
     /// The tree has been rebuilt, so another rebuild would show nothing new.
     is_rebuilt: bool,
-    /// The voters that have left this serving leader over a dispute, and have not begun another sync.
-    disputed_by: BTreeSet<ServerId>,
+    /// The last follower that has left this serving leader for a mismatch, and when. Cleared by its next sync.
+    disputed_by: Option<(ServerId, i64)>,
 }
 
 /// The comparison of a serving leader's tree by its followers, before a SNAP sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TreeCheck {
     NotBegun,
-    /// The pings of `round` follow the leader's fingerprint. A follower that differs leaves instead of answering.
+    /// The pings of `round` follow the leader's fingerprint. A follower that finds a mismatch leaves.
     Running {
         round: i64,
         until_ms: i64,
@@ -259,6 +259,10 @@ impl<S: SharedTree> Step<'_, S> {
             tree.set_fault(format!("it differs from the leader's after {}", mismatch.zxid));
         }
         (quorum.successor, member.ending, member.digests.is_leaving) = (None, None, true);
+        if has_extension && self.member.mode().forwards() {
+            // The first vote follows only after the rebuild.
+            self.send(LEADER, Extension(vec![Field::Dispute(leader)]).packet());
+        }
         self.set_guard(Guard::Diverged(mismatch.zxid, leader));
         if !mismatch.may_be_foreign {
             self.record_dispute(mismatch.zxid, leader);
@@ -299,15 +303,23 @@ impl<S: SharedTree> Step<'_, S> {
         })
     }
 
-    /// A sync of `member` begins. An Apache ZooKeeper learner gets its snapshot at once, as from a leader of its own kind.
+    /// A sync of `member` begins. An Apache ZooKeeper learner gets its snapshot at once, as from a Java leader.
     pub(super) fn plan_tree_check(&mut self, link: LinkId, member: ServerId) -> TreeCheck {
-        self.member.quorum().divergence.disputed_by.remove(&member);
+        self.member.quorum().divergence.disputed_by.take_if(|(voter, _)| *voter == member);
         let has_extension = self.member.role.leading().is_some_and(|leading| leading.learners.has_extension(link));
         if has_extension && self.member.settings.self_healing { TreeCheck::NotBegun } else { TreeCheck::Over }
     }
 
-    /// The wait is limited, because the leader may need this learner for its quorum. If a voter has disputed the tree by
-    /// then, the leader rebuilds it instead of sending it.
+    /// On a leader: the learner on `link` is about to leave, because its tree differs.
+    pub(super) fn dispute_received(&mut self, link: LinkId) {
+        let leader = &self.member.role.as_leader().leader;
+        if let Some(voter) = leader.member(link).filter(|_| leader.votes(link)) {
+            self.member.quorum().divergence.disputed_by = Some((voter, self.now.ms()));
+        }
+    }
+
+    /// The wait is limited, because the leader may need this learner for its quorum. If a follower has just disputed the
+    /// tree, the leader rebuilds it instead of sending it.
     pub(super) fn continue_tree_check(&mut self, check: TreeCheck) -> TreeCheck {
         let now_ms = self.now.ms();
         match check {
@@ -326,7 +338,9 @@ impl<S: SharedTree> Step<'_, S> {
                 TreeCheck::Over
             }
             TreeCheck::Running { until_ms, .. } if now_ms >= until_ms => {
-                let Some(&voter) = self.member.quorum().divergence.disputed_by.first() else { return TreeCheck::Over };
+                let since_ms = now_ms - self.member.settings.times.sync_ms;
+                let recent = self.member.quorum().divergence.disputed_by.filter(|(_, at_ms)| *at_ms >= since_ms);
+                let Some((voter, _)) = recent else { return TreeCheck::Over };
                 self.doubt_tree(voter);
                 check
             }
@@ -352,22 +366,18 @@ impl<S: SharedTree> Step<'_, S> {
     /// Takes in what a vote says about its sender's tree. A leader that has lost its quorum to a dispute rebuilds its own.
     pub(super) fn tree_described(&mut self, from: ServerId, extension: Option<&Extension>) {
         let may_rebuild = matches!(self.member.role, Role::Looking(..) | Role::Leading(_));
-        let (applies, is_in_epoch) = (self.member.settings.self_healing, self.member.is_in_epoch());
+        let applies = self.member.settings.self_healing && !self.member.is_in_epoch();
         let Quorum { me, divergence, election, .. } = self.member.quorum();
         let Some(Extension(fields)) = extension.filter(|_| applies && election.membership().is_voter(from)) else {
             return;
         };
-        let is_disputed = fields.contains(&Field::Dispute(*me));
-        if is_in_epoch {
-            return divergence.disputed_by.extend(is_disputed.then_some(from));
-        }
         let has_dispute = fields.iter().any(|field| matches!(field, Field::Dispute(_)));
         for field in fields {
             if let Field::Fingerprint(last, sums) = *field {
                 divergence.voters.insert(from, VoterTree { last, fingerprint: sums.into(), has_dispute });
             }
         }
-        if may_rebuild && !divergence.is_rebuilt && is_disputed {
+        if may_rebuild && !divergence.is_rebuilt && fields.contains(&Field::Dispute(*me)) {
             self.doubt_tree(from);
         }
         self.review_dispute();

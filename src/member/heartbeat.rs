@@ -264,6 +264,7 @@ impl<S: SharedTree> Step<'_, S> {
             let (leading, sessions) = (self.member.role.as_leader(), &self.member.engine.sessions);
             match field {
                 Field::Departed => return leading.claims.remove(|other| other == by, sessions),
+                Field::Dispute(_) if via.is_none() => self.dispute_received(link),
                 Field::Releases(released) => leading.claims.release(by, &released),
                 Field::Claims(claimed) => {
                     let ended = leading.claims.claim(by, claimed, sessions);

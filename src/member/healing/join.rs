@@ -219,7 +219,7 @@ impl<S: SharedTree> Step<'_, S> {
         let divergence = self.end_divergence_by_snapshot();
         self.begin_changes();
         let healing = self.healing();
-        // A snapshot does not show its epochs, so a crash right after the installation would lose them.
+        // A snapshot does not record which epochs led to it, so a crash right after its installation would lose them.
         let leaders = healing.offer.lineage.as_ref().map(|leaders| leaders.up_to(snapshot.zxid()).chosen_at(0));
         let Some((reason, is_only_copy)) = healing.offer.replacement.take().or(divergence) else {
             // After a crash the record must fit the old files as well as the new ones.

@@ -391,10 +391,19 @@ fn without_a_quorum_a_serving_leader_sends_its_snapshot_later_unless_a_voter_dis
     for is_disputed in [false, true] {
         let mut world = leader_asked_for_snapshot(true);
         let unit_ms = world.member.settings.health.unit_ms;
+        world.peer_extends(2, Vec::from_iter(is_disputed.then_some(Field::Dispute(1))));
         world.peer_closes(2);
-        vote(&mut world, 2, (2, z(1), 0), Vec::from_iter(is_disputed.then_some(Field::Dispute(1))));
         assert!(!sends_snapshot_within(&mut world, unit_ms - 20));
         assert_eq!((sends_snapshot_within(&mut world, 40), rebuilds(&world)), (!is_disputed, is_disputed.into()));
+    }
+}
+
+#[test]
+fn a_follower_reports_a_mismatch_to_its_leader_before_it_leaves() {
+    for (mut world, reports) in [(World::extended_follower(), true), (World::follower(), false)] {
+        let link = world.leader_link();
+        commit(&mut world, "/a", &tree_with("/b"));
+        assert_eq!(world.peer_reads_fields(link).contains(&Field::Dispute(2)), reports);
     }
 }
 

@@ -141,7 +141,7 @@ fn config_to_replace(file: &Path) -> Result<Config, Failure> {
     }
     let config = Config::load(file, &SystemProperties::default()).map_err(|error| refusal(&error.to_string()))?;
     if config.is_quorum() && !config.more.my_id.is_some_and(|id| config.more.ensemble.may_lead(id)) {
-        return Err(refusal("this member is not a voter, or has weight 0, and cannot lead: use --replace on another"));
+        return Err(refusal("this member is not a voter, or has weight 0, and cannot lead: use another member"));
     }
     if config.is_quorum() && !config.self_healing_enabled() {
         return Err(refusal(

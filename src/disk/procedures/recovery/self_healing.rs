@@ -198,7 +198,7 @@ impl<D: Disk> Storage<D> {
             record.files.log_dir = markers::separate_log_dir(dirs);
             let recorded = record.markers.state.as_ref().and_then(|state| state.current);
             // A member that is stopped during its first sync has the ensemble's data, and no current epoch yet.
-            let was_syncing = last.epoch() > 0 && self.valid_epoch(EpochFile::Accepted) > Some(0);
+            let was_syncing = last.0 >> 32 > 0 && self.valid_epoch(EpochFile::Accepted) > Some(0);
             if config.is_quorum() {
                 repair = EpochRepair::plan(disk, dirs, record.markers.state.as_ref(), last);
             } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) || was_syncing {
