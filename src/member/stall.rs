@@ -50,7 +50,9 @@ impl Stall {
     /// The timer has slept since `slept_ms` and was to wake at `planned_ms`. If it is late, the container or virtual
     /// machine was paused, perhaps for the whole sleep.
     pub fn wakes(&self, slept_ms: i64, planned_ms: i64, now_ms: i64) {
-        if now_ms - planned_ms >= STALL_MS && now_ms >= self.until_ms.load(Relaxed) {
+        // A write that has lasted for the whole sleep is one stall, together with the pause.
+        let is_covered = now_ms < self.until_ms.load(Relaxed) || self.writing_since_ms.load(Relaxed) <= slept_ms;
+        if now_ms - planned_ms >= STALL_MS && !is_covered {
             self.record(slept_ms, now_ms - planned_ms, now_ms);
         }
     }
@@ -97,6 +99,17 @@ impl Stall {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pause_during_a_stall_keeps_the_earlier_backlog_unread() {
+        let stall = Stall::default();
+        stall.wakes(800, 1_000, 2_500);
+        stall.begins(2_500);
+        stall.wakes(2_700, 2_800, 5_000);
+        assert_eq!(stall.read_until(5_000), 800);
+        stall.ends(5_100);
+        assert_eq!([5_100, 6_100].map(|now_ms| stall.read_until(now_ms)), [800, 6_100]);
+    }
 
     #[test]
     fn a_stall_right_after_another_keeps_its_backlog_unread() {
