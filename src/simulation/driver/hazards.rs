@@ -62,6 +62,7 @@ impl World {
             p.paused_until = p.paused_until.max(until);
             p.disk.has_been_slow = true;
             self.count(Fault::Pause);
+            self.say(n, format_args!("is paused until {until}"));
         }
     }
 

@@ -364,7 +364,9 @@ impl World {
         let Some((slept_ms, _)) = p.timer.take_if(|timer| timer.1 == planned_ms) else { return Ok(()) };
         let now_ms = self.clock(p.n);
         p.stall.wakes(slept_ms, planned_ms, now_ms);
-        if p.stall.read_until(now_ms) < now_ms {
+        let unread_ms = now_ms - p.stall.read_until(now_ms);
+        if unread_ms > 0 {
+            self.say(p.n, format_args!("has not read the input of {unread_ms} ms, and its clock shows {now_ms}"));
             self.reach(Situation::Stall);
         }
         self.step(p, Input::Timeout)?;
