@@ -94,8 +94,9 @@ impl Budget {
             {
                 world.switch_on(n);
             }
-            record.damaged_at.take_if(|at| world.nodes[n].verified_at > *at);
             let running = |n: usize| world.nodes[n].steady().filter(|p| p.paused_until < world.now);
+            // A member that has installed a snapshot may not have finished its sync.
+            record.damaged_at.take_if(|at| world.nodes[n].verified_at > *at && running(n).is_some());
             record.has_served |= running(n).is_some() && !world.nodes[n].is_misconfigured;
             for other in 0..world.nodes.len() {
                 let is_beside = running(n).zip(running(other)).is_some_and(|(p, other)| {
