@@ -186,7 +186,9 @@ impl Injector {
                 // Damage at the end of a log then looks like a torn write.
                 return !world.nodes[n].may_have_lost_writes;
             }
-            Accident::Wipe if !world.plan.reconfigures && world.chance(0.2) => operator::rejoin(world, n),
+            Accident::Wipe if !world.plan.reconfigures && world.chance(0.2) && operator::tools_accept(world, n) => {
+                operator::rejoin(world, n)
+            }
             Accident::Wipe => {
                 let volumes = if has_log_volume && world.chance(0.3) { copies::LOG_VOLUME } else { copies::VOLUMES };
                 copies::wipe(world, n, volumes, Fault::Wipe);

@@ -4,6 +4,7 @@ use super::copies::{self, CONFIG_VOLUME};
 use crate::config::Ensemble;
 use crate::consensus::membership::startup::RESET_FILE;
 use crate::consensus::zab::Voters;
+use crate::disk::markers::refuse_unfinished_rescue;
 use crate::disk::procedures::Storage;
 use crate::disk::{SimDisk, StoreError};
 use crate::simulation::check::Files;
@@ -36,6 +37,11 @@ pub fn replace_server_list(world: &mut World) -> Ensemble {
         node.disk.install(&node.storage.dirs().snapshots.join(RESET_FILE), Vec::new());
     }
     first(&lines)
+}
+
+/// The tools refuse a directory with an unfinished save from memory.
+pub fn tools_accept(world: &World, n: usize) -> bool {
+    refuse_unfinished_rescue(&world.nodes[n].disk, world.nodes[n].storage.dirs()).is_ok()
 }
 
 /// Runs a tool on stopped member `n`, and again if the power fails meanwhile.
