@@ -168,9 +168,10 @@ impl History {
         self.expired.clear();
     }
 
-    /// The last transaction that has created a znode or set its data.
+    /// The last transaction that has created a znode or set its data. A reconfig is none.
     pub fn last_write(&self) -> Zxid {
-        let last = self.seen.iter().rfind(|seen| matches!(seen.event, event::CREATED | event::DATA_CHANGED));
+        let writes = self.seen.iter().filter(|seen| matches!(seen.event, event::CREATED | event::DATA_CHANGED));
+        let last = writes.rev().find(|seen| seen.path != crate::wire::proto::path::CONFIG);
         last.map_or(Zxid::ZERO, |seen| seen.zxid)
     }
 
