@@ -69,6 +69,10 @@ impl Run {
         self.expect(RECOVERY_MS, &is_awake, "a server does not start")?;
         self.reaches(VERIFY_MS, &|world| world.all_processes(|p| !p.has_flipped_bit));
         self.write_for(RECORD_MS)?;
+        // A log write that began to hang during the faults may still be running.
+        let write = self.world.history.last_write();
+        let have_logged = |world: &World| (0..world.nodes.len()).all(|n| world.checker.files(n).rank().1 >= write);
+        self.expect(RECOVERY_MS, &have_logged, "a member does not log a committed write")?;
         self.expect(RECOVERY_MS, &|world| world.commits() && world.is_repaired(), "the ensemble is not healthy")?;
         self.world.say(0, format_args!("and all others begin the drill {drill:?}"));
         match drill {
