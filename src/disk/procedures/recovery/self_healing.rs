@@ -197,8 +197,10 @@ impl<D: Disk> Storage<D> {
             }
             record.files.log_dir = markers::separate_log_dir(dirs);
             let recorded = record.markers.state.as_ref().and_then(|state| state.current);
-            // A member that is stopped during its first sync has the ensemble's data, and no current epoch yet.
-            let was_syncing = last.0 >> 32 > 0 && self.valid_epoch(EpochFile::Accepted) > Some(0);
+            // A member that is stopped during its first sync has no current epoch yet, but may have the ensemble's
+            // lineage or data.
+            let has_history = record.markers.lineage().end().max(last).0 >> 32 > 0;
+            let was_syncing = has_history && self.valid_epoch(EpochFile::Accepted) > Some(0);
             if config.is_quorum() {
                 repair = EpochRepair::plan(disk, dirs, record.markers.state.as_ref(), last);
             } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) || was_syncing {

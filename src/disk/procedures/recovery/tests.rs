@@ -452,6 +452,17 @@ fn a_standalone_run_is_recorded_on_a_member_that_has_not_finished_its_first_sync
     }
 }
 
+#[test]
+fn a_standalone_run_is_recorded_on_a_member_that_has_only_its_leaders_lineage() {
+    let server = configured(&SimDisk::new(0), false, "/data");
+    server.open(|_| Ok(())).unwrap();
+    let lineage = crate::lineage::Lineage::default().ending_at(zxid(3));
+    server.save_member_state(&MemberState { lineage, ..MemberState::new(4) }).unwrap();
+    server.write_epoch(EpochFile::Accepted, 4).unwrap();
+    start(&server);
+    assert_eq!(server.markers().state.unwrap().standalone_after, Some(-1));
+}
+
 /// A member on a directory that release 23a6941 has written.
 fn released(name: &str) -> Server {
     let server = configured(&SimDisk::new(0), true, "/data");
