@@ -264,8 +264,18 @@ impl Lineage {
         }
     }
 
+    /// Whether the two histories have the same epoch with different first transactions. Unlike a fork, that never results
+    /// from uncommitted transactions.
+    pub fn has_rival_epoch(&self, other: &Lineage) -> bool {
+        other.entries.iter().any(|theirs| theirs.start.counter() == 0 && self.has_rival_of(theirs))
+    }
+
+    fn has_rival_of(&self, theirs: &Entry) -> bool {
+        self.entries.iter().any(|mine| mine.start == theirs.start && same(mine.id, theirs.id) == Some(false))
+    }
+
     fn has_last_of(&self, theirs: &Entry) -> Option<bool> {
-        if self.entries.iter().any(|mine| mine.start == theirs.start && same(mine.id, theirs.id) == Some(false)) {
+        if self.has_rival_of(theirs) {
             return Some(false);
         }
         let mine = self.entries.iter().find(|mine| mine.skips(theirs) || mine.covers(theirs.last))?;

@@ -176,7 +176,9 @@ impl<S: SharedTree> Step<'_, S> {
         let has_lost = peer.acknowledged > last.max(Zxid(epoch.max(0) << 32))
             && self.member.settings.force_sync
             && !mutant::is(Mutant::ProgressIgnored)
-            && self.relation_of(peer) == Relation::Contains;
+            && self.relation_of(peer) == Relation::Contains
+            // A clone knows only how far its own member with this server id has come.
+            && (self.healing().standalone.is_some() || !self.own_lineage().has_rival_epoch(&peer.lineage));
         let healing = self.healing();
         if has_lost && healing.standing() == Standing::New && healing.finding.is_none() {
             healing.note_ensemble_exists();

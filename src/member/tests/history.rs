@@ -134,6 +134,19 @@ fn a_peer_of_the_same_history_reveals_a_rollback() {
 }
 
 #[test]
+fn a_clone_with_another_leader_of_the_same_epoch_reveals_no_rollback() {
+    for (time_ms, is_incomplete) in [(OURS, true), (FOREIGN, false)] {
+        let mut world = member(|_| {})
+            .with(|it| (it.tree, it.epochs) = (written(OURS, &[5, 1]), Epochs { accepted: 2, current: 2 }))
+            .start();
+        let entries = [written(OURS, &[5]).lineage().entries()[0], written(time_ms, &[5, 9]).lineage().entries()[1]];
+        let lineage = crate::lineage::Lineage::new(entries.into()).unwrap();
+        stands(&mut world, 2, &Summary { acknowledged: Zxid::new(2, 9), lineage, ..peer(OURS, &[5, 9]) });
+        assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().acknowledged > 0, is_incomplete);
+    }
+}
+
+#[test]
 fn a_repair_within_the_same_history_keeps_the_committed_zxid() {
     let mut world = after_standalone_run();
     offers(&mut world, peer(OURS, &[3, 1]));
