@@ -245,7 +245,8 @@ fn watch(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
             scope.spawn(move || poll_server(args, index, &samples, &stopped));
             stops.push(stop);
         }
-        let mut terminal = ratatui::init();
+        let mut terminal = ratatui::try_init()
+            .map_err(|error| std::io::Error::other(format!("top needs a terminal ({error}); use --once")))?;
         let ended = show(&mut terminal, &mut models, &inputs);
         ratatui::restore();
         drop(stops);
