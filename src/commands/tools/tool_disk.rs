@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use super::log_check::{Finding, Level};
 use super::output::{ProgressReader, bar};
 use crate::config::{ANY_CONFIG_FILE, shell_word};
-use crate::disk::markers::RECOVERY_JOURNAL;
+use crate::disk::markers::{RECOVERY_JOURNAL, RESCUE_KEPT};
 use crate::disk::procedures::disaster_recovery::{ASIDE, STAGING, ToolDisk};
 use crate::disk::{Dirs, Disk, Privacy, RealDisk, restore_placeholder};
+use crate::wire::proto::Zxid;
 
 /// The zoo.cfg for an advised command, if the operator has `named` one and not a directory.
 pub fn config_argument(named: &Path) -> String {
@@ -45,8 +46,27 @@ impl ToolDisk for RealDisk {
 
 /// The subdirectories into which snapshots have been set aside, the oldest first.
 pub fn data_set_aside(dirs: &Dirs) -> Vec<PathBuf> {
+    with_snapshots(dirs, ASIDE)
+}
+
+/// The subdirectories with a state that a member has saved from memory and could not install, each with its zxid.
+pub fn abandoned_saves(dirs: &Dirs) -> Vec<(PathBuf, Zxid)> {
+    let newest = |dir: PathBuf| {
+        let zxid = Dirs { snapshots: dir.clone(), logs: dir.clone() }.list_snapshots(&RealDisk).ok()?.first()?.zxid;
+        Some((dir, zxid))
+    };
+    with_snapshots(dirs, RESCUE_KEPT).into_iter().filter_map(newest).collect()
+}
+
+/// The command that makes one of the [`abandoned_saves`] the data of the ensemble.
+pub fn restore_saved(dir: &Path, config_file: &str) -> String {
+    format!("oxkeeper restore {0} {config_file} --replace --from-log-dir {0}", shell_word(dir))
+}
+
+fn with_snapshots(dirs: &Dirs, prefix: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(&dirs.snapshots).into_iter().flatten().flatten();
-    let ours = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ASIDE)).map(|entry| entry.path());
+    let ours =
+        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)).map(|entry| entry.path());
     let has_data =
         |dir: &PathBuf| RealDisk.list(dir).is_ok_and(|names| names.iter().any(|name| name.starts_with("snapshot.")));
     let mut found = Vec::from_iter(ours.filter(has_data));

@@ -30,6 +30,8 @@ pub const FORCE_ELECTION: &str = "forceElection";
 pub const RECOVERY_JOURNAL: &str = "unfinished-recovery.json";
 /// The subdirectory in which a server that has lost data files writes new ones from its state in memory.
 pub const RESCUE_STAGING: &str = "rescue.tmp";
+/// Followed by a number: a subdirectory with the files of a [`RESCUE_STAGING`] that could not be installed.
+pub(crate) const RESCUE_KEPT: &str = "rescue-";
 /// Exists in [`RESCUE_STAGING`] while the files of that subdirectory replace the data files.
 pub const RESCUE_JOURNAL: &str = "journal.json";
 /// The files of this module. They describe the data beside them, and become invalid when that data is replaced.

@@ -8,7 +8,9 @@ use super::{ReadTree, Storage};
 use crate::consensus::membership::startup::STATE_FILES;
 use crate::disk::format::epoch::valid_epoch;
 use crate::disk::fs::set_aside::remove_durably;
-use crate::disk::markers::{self, Markers, MemberState, Phase, RESCUE_JOURNAL, RESCUE_STAGING, STATE_COPY};
+use crate::disk::markers::{
+    self, Markers, MemberState, Phase, RESCUE_JOURNAL, RESCUE_KEPT, RESCUE_STAGING, STATE_COPY,
+};
 use crate::disk::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -203,7 +205,7 @@ impl<D: Disk> Storage<D> {
     /// The files that are still staged are kept.
     fn abandon_rescue(&self) -> Result<(), StoreError> {
         let staging = self.rescue_staging();
-        let mut names = (1u64..).map(|number| self.dirs.snapshots.join(format!("rescue-{number}")));
+        let mut names = (1u64..).map(|number| self.dirs.snapshots.join(format!("{RESCUE_KEPT}{number}")));
         let kept = names.find(|dir| !self.disk.is_file(&dir.join(RESCUE_JOURNAL))).expect("the numbers do not end");
         let staged = Dirs { snapshots: staging.clone(), logs: staging.clone() };
         let promised = valid_epoch(&self.disk, &staged, EpochFile::Accepted).unwrap_or(0);
@@ -214,8 +216,10 @@ impl<D: Disk> Storage<D> {
         self.update_record(|record| {
             record.markers.state = own.or(record.markers.state.take());
             let state = self.member_state(record);
+            if matches!(state.phase, Phase::Chosen { .. }) {
+                state.lineage = std::mem::take(&mut state.lineage).chosen_at(0);
+            }
             (state.phase, state.accepted) = (Phase::Replacing(reason.clone()), accepted..=accepted);
-            state.lineage = std::mem::take(&mut state.lineage).chosen_at(0);
         })?;
         if self.disk.is_file(&staging.join(markers::COMMITTED)) {
             self.lower_committed(&committed)?;

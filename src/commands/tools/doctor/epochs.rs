@@ -2,7 +2,9 @@
 
 use super::{Category, Finding, Level, Report};
 use crate::commands::tools::output::Failure;
-use crate::commands::tools::tool_disk::{abandoned_staging, data_set_aside, undo_advice};
+use crate::commands::tools::tool_disk::{
+    abandoned_saves, abandoned_staging, data_set_aside, restore_saved, undo_advice,
+};
 use crate::disk::markers::{Damage, Phase, Record};
 use crate::disk::procedures::disaster_recovery::is_interrupted;
 use crate::disk::{
@@ -71,6 +73,12 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     for dir in data_set_aside(dirs) {
         let text = format!("{}: data that a restore or recovery has set aside", dir.display());
         report.findings.push(Finding::new(Level::Fine, text).remedy(undo_advice(&dir, &report.config_file)));
+    }
+    for (dir, zxid) in abandoned_saves(dirs) {
+        let text = format!("{}: the state up to {zxid}, saved from memory and not installed", dir.display());
+        let command = restore_saved(&dir, &report.config_file);
+        let remedy = format!("If no member has this data, stop all members and run `{command}`. Otherwise delete it");
+        report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
     }
     for aside in kept(&RealDisk, dirs) {
         let reason = crate::config::text::read(&aside.snapshots.join(KEPT_REASON)).unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use super::{Member, Recover};
 use crate::commands::tools::output::Failure;
-use crate::commands::tools::tool_disk::remove_staging;
+use crate::commands::tools::tool_disk::{abandoned_saves, config_argument, remove_staging, restore_saved};
 use crate::config::Ensemble;
 use crate::consensus::membership::startup::{self, RESET_FILE};
 use crate::disk::procedures::disaster_recovery::{Choice, History, Journal, Source, aside_at};
@@ -53,6 +53,7 @@ impl<'a> Plan<'a> {
             plan.warnings.extend(members.iter().filter_map(missing_id));
             return Ok(plan);
         }
+        refuse_newer_save(members)?;
         let resumed = members.iter().find_map(|member| {
             let journal = member.files.pending.as_ref()?;
             Some(Start { member, zxid: Zxid(journal.chosen?), work: Work::Resume(journal) })
@@ -257,6 +258,23 @@ fn ineffective_choice(member: &Member) -> Option<String> {
         (true, true) => return None,
     };
     Some(format!("{}: {why}", member.name.display()))
+}
+
+/// A member that waits for a leader's data may have saved a later state than any that a recovery could choose.
+fn refuse_newer_save(members: &[Member]) -> Result<(), Failure> {
+    let newest = members.iter().flat_map(|member| &member.files.current).map(|history| history.last).max();
+    for member in members.iter().filter(|member| member.files.is_replacing()) {
+        let saved = abandoned_saves(&member.files.dirs).into_iter().max_by_key(|(_, zxid)| *zxid);
+        if let Some((dir, zxid)) = saved.filter(|(_, zxid)| Some(*zxid) > newest) {
+            return Err(Failure::new(format!(
+                "{} holds newer data, up to {zxid}. To continue with it, run `{}`. To continue without it, move that \
+                 directory away. Nothing was changed",
+                dir.display(),
+                restore_saved(&dir, &config_argument(&member.name))
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn shown(ensemble: &Ensemble) -> String {

@@ -135,6 +135,24 @@ fn tools_name_an_unfinished_save_from_memory_and_change_nothing() {
 }
 
 #[test]
+fn recover_and_doctor_lead_to_a_newer_state_that_was_saved_from_memory() {
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    member.storage().stage_rescue(&member.tree, &Default::default(), 0).unwrap();
+    fs::rename(member.file("rescue.tmp"), member.file("rescue-1")).unwrap();
+    let (file, mut state) = (member.configure(1, ""), MemberState::new(1));
+    state.phase = crate::disk::markers::Phase::Replacing("see rescue-1".into());
+    member.storage().save_member_state(&state).unwrap();
+    assert_eq!(text(&["recover", &file]).0, 0, "the files in place have all of the saved state");
+
+    fs::remove_file(member.file("log.100000001")).unwrap();
+    let (code, _, error_text) = text(&["recover", "--yes", &file]);
+    assert!(code == 1 && error_text.contains("rescue-1 holds newer data, up to 0x100000003"), "{error_text}");
+    assert!(text(&["doctor", &file]).1.contains("rescue-1: the state up to 0x100000003"));
+    follow_advice(&error_text, "restore");
+    assert!(member.names().contains(&"snapshot.100000003".to_owned()), "{:?}", member.names());
+}
+
+#[test]
 fn the_newest_member_is_chosen_and_the_others_are_emptied() {
     // The highest zxid was never committed: a later leader did not have it.
     let uncommitted = TestMember::new(2).log(1, 1..=3, 0).log(2, 1..=1, 0);
