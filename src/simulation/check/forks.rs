@@ -153,8 +153,10 @@ impl Check<'_> {
 
     /// No purge has removed the acknowledged write that member `n` has dropped (H7).
     pub(super) fn still_has_dropped(&mut self, n: usize) {
-        let dropped =
-            self.state.files[n].dropped.as_ref().filter(|(_, record)| !self.nodes[n].disk.holds(record, |_| true));
+        let files = &self.state.files[n];
+        // The repair may have been interrupted, and the operator may then have chosen this member's data.
+        let dropped = files.dropped.as_ref().filter(|dropped| !contains(&files.transactions, dropped));
+        let dropped = dropped.filter(|(_, record)| !self.nodes[n].disk.holds(record, |_| true));
         if let Some(zxid) = dropped.map(|(zxid, _)| *zxid) {
             self.fail_always(n, format_args!("H7: no file has the acknowledged write {zxid} that it has dropped"));
         }
