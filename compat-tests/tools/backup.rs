@@ -36,8 +36,9 @@ fn oxkeeper(words: &[&str]) -> Output {
 /// Runs a tool that must succeed, and gives what it printed.
 fn done(words: &[&str]) -> String {
     let output = oxkeeper(words);
-    assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+    let printed = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success(), "{words:?}: {printed}{}", String::from_utf8_lossy(&output.stderr));
+    printed
 }
 
 /// A tool that goes on until it is told to end, by the test or by its failure.
