@@ -8,7 +8,9 @@
 //! - Until then it is no candidate. Only if the others elect no leader does it offer its log, and never its tree. Each
 //!   follower compares fingerprints before it acknowledges NEWLEADER, so this member then serves only if it is right.
 //!
-//! A snapshot makes a learner agree without a comparison, so a serving leader first lets its followers check its tree.
+//! A snapshot makes a learner agree without a comparison. So a serving leader first lets its followers check its tree,
+//! and a member refuses the snapshot of the disputed leader until that leader has a quorum. If the logs differ in length
+//! and only a snapshot could align them, the trees cannot be compared. A quorum that disputes one leader then outvotes it.
 
 use super::digests::Mismatch;
 use super::guard::Guard;
@@ -52,7 +54,8 @@ pub(super) enum TreeCheck {
 struct VoterTree {
     last: Zxid,
     fingerprint: Fingerprint,
-    has_dispute: bool,
+    /// The leader with which it has a dispute.
+    disputes: Option<ServerId>,
 }
 
 struct Dispute {
@@ -63,6 +66,8 @@ struct Dispute {
     has_yielded: bool,
     /// This member was elected, and could not synchronize a learner from its log.
     has_withheld: bool,
+    /// The disputed leader has offered a snapshot instead of its log.
+    has_refused: bool,
     /// Since when this member has been voting in vain.
     looking_since_ms: Option<i64>,
     shuns_until_ms: i64,
@@ -74,7 +79,7 @@ struct Dispute {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Open,
-    /// A quorum has this member's tree.
+    /// A quorum has this member's tree, or has outvoted the leader and cannot compare its trees.
     Confirmed,
     /// No quorum can have it.
     Outvoted,
@@ -103,14 +108,6 @@ impl Divergence {
     /// This member begins to serve.
     pub fn clear(&mut self) {
         *self = Divergence::default();
-    }
-
-    pub fn rebuilt(&mut self, has_changed: bool) {
-        self.is_rebuilt = true;
-        if has_changed {
-            tracing::error!("the data in memory differed from the files; check this machine's memory");
-            self.dispute = None;
-        }
     }
 
     /// The followers of a leader that still `lacks_quorum` may not have compared their trees with it yet.
@@ -147,29 +144,38 @@ impl Divergence {
         let peer = |id| self.voters.get(&id).filter(|peer| peer.last == last);
         let tree_of = |id| if id == me { Some(own) } else { peer(id).map(|peer| peer.fingerprint) };
         let has_quorum = |tree| voters.is_quorum(|id| tree_of(id) == Some(tree));
-        let is_unsettled = |id| id == me || peer(id).is_some_and(|it| it.has_dispute && !has_quorum(it.fingerprint));
+        let is_unsettled = |id| id == me || peer(id).is_some_and(|it| it.has_dispute() && !has_quorum(it.fingerprint));
+        let objects = |id| self.voters.get(&id).is_some_and(|it| it.disputes == Some(dispute.leader));
+        let is_ally = |id| id == me || objects(id) && tree_of(id).is_none_or(|tree| tree == own);
         // The members that have logged a foreign DIFF agree with each other on a mixture of two histories.
         let may_be_right = !dispute.mismatch.may_be_foreign;
-        dispute.verdict = match dispute.verdict {
+        let verdict = match dispute.verdict {
             Verdict::Confirmed => Verdict::Confirmed,
             _ if may_be_right && has_quorum(own) => {
                 tracing::warn!(leader = dispute.leader, "a quorum has this member's data, so the leader's was wrong");
-                dispute.shuns_until_ms = dispute.shuns_until_ms.max(now_ms + 2 * sync_ms);
                 Verdict::Confirmed
             }
             // Logs of different lengths cannot be compared, and no undisputed member is left to send a snapshot.
             _ if dispute.has_withheld
-                && voters.ids().all(|id| id == me || self.voters.get(&id).is_some_and(|it| it.has_dispute)) =>
+                && voters.ids().all(|id| id == me || self.voters.get(&id).is_some_and(VoterTree::has_dispute)) =>
             {
                 Verdict::Tied
+            }
+            _ if may_be_right && (dispute.has_withheld || dispute.has_refused) && voters.is_quorum(is_ally) => {
+                tracing::warn!(leader = dispute.leader, "a quorum disputes the leader's data, so it counts as wrong");
+                Verdict::Confirmed
             }
             _ if voters.is_quorum(|id| tree_of(id).map_or(id != dispute.leader, |tree| tree == own)) => Verdict::Open,
             _ if voters.ids().all(is_unsettled) => Verdict::Tied,
             _ => Verdict::Outvoted,
         };
-        if dispute.verdict == Verdict::Confirmed {
+        if verdict == Verdict::Confirmed && dispute.verdict != verdict {
+            dispute.shuns_until_ms = dispute.shuns_until_ms.max(now_ms + 2 * sync_ms);
+        }
+        dispute.verdict = verdict;
+        if verdict == Verdict::Confirmed {
             // These voters reach the same verdict, whatever they have voted for before it.
-            dispute.supporters.retain(|id, _| !peer(*id).is_some_and(|it| it.has_dispute && it.fingerprint == own));
+            dispute.supporters.retain(|id, _| !peer(*id).is_some_and(|it| it.has_dispute() && it.fingerprint == own));
         }
         let has_waited = now_ms - *dispute.looking_since_ms.get_or_insert(now_ms) >= sync_ms;
         let stance = Stance {
@@ -182,6 +188,12 @@ impl Divergence {
     }
 }
 
+impl VoterTree {
+    fn has_dispute(&self) -> bool {
+        self.disputes.is_some()
+    }
+}
+
 impl Dispute {
     fn new(mismatch: Mismatch, leader: ServerId, shuns_until_ms: Option<i64>) -> Self {
         Dispute {
@@ -190,6 +202,7 @@ impl Dispute {
             verdict: Verdict::Open,
             has_yielded: false,
             has_withheld: false,
+            has_refused: false,
             looking_since_ms: None,
             shuns_until_ms: shuns_until_ms.unwrap_or(i64::MIN),
             stance: Stance { is_candidate: false, shuns_leader: shuns_until_ms.is_some() },
@@ -200,6 +213,12 @@ impl Dispute {
     /// Whether waiting cannot show that this member is right.
     fn yields(&self) -> bool {
         matches!(self.verdict, Verdict::Outvoted | Verdict::Tied)
+    }
+
+    /// Whether this member refuses the snapshot of a `leader` that has no quorum yet.
+    fn refuses_snapshot_of(&self, leader: ServerId) -> bool {
+        let is_undecided = self.verdict == Verdict::Open && !self.mismatch.is_of_sessions;
+        leader == self.leader && !self.has_yielded && (is_undecided || self.verdict == Verdict::Confirmed)
     }
 
     /// Whether this member takes the snapshot of a `leader` that has not confirmed its tree, even if that leader has no
@@ -272,15 +291,27 @@ impl<S: SharedTree> Step<'_, S> {
         true
     }
 
-    /// A leader without a quorum begins a SNAP sync, which would make this member agree without a comparison. Leaves if a
-    /// quorum has found that leader wrong.
-    pub(super) fn refuse_outvoted_snapshot(&mut self) -> bool {
+    /// The tree has been rebuilt from the files. If it has changed, the dispute is void.
+    pub(super) fn review_rebuilt_tree(&mut self, has_changed: bool) {
+        let divergence = &mut self.member.quorum().divergence;
+        divergence.is_rebuilt = true;
+        if has_changed {
+            tracing::error!("the data in memory differed from the files; check this machine's memory");
+            divergence.dispute = None;
+            self.withdraw_dispute();
+        }
+    }
+
+    /// A leader without a quorum begins a SNAP sync, which would make this member agree without a comparison. Leaves if
+    /// that leader may be wrong.
+    pub(super) fn refuse_disputed_snapshot(&mut self) -> bool {
         let (leader, times, now_ms) =
             (self.member.role.as_learner().dial.leader, self.member.settings.times, self.now.ms());
-        let applies = |it: &&mut Dispute| it.verdict == Verdict::Confirmed && it.leader == leader && !it.has_yielded;
+        let applies = |it: &&mut Dispute| it.refuses_snapshot_of(leader);
         let Some(dispute) = self.member.quorum().divergence.dispute.as_mut().filter(applies) else { return false };
         dispute.shuns_until_ms = dispute.shuns_until_ms.max(now_ms + 2 * times.sync_ms);
-        self.end_role_and_pause("it sends a snapshot, but a quorum has other data", times.tick_ms);
+        dispute.has_refused = true;
+        self.end_role_and_pause("it sends a snapshot, but no quorum has confirmed its data", times.tick_ms);
         true
     }
 
@@ -371,13 +402,14 @@ impl<S: SharedTree> Step<'_, S> {
         let Some(Extension(fields)) = extension.filter(|_| applies && election.membership().is_voter(from)) else {
             return;
         };
-        let has_dispute = fields.iter().any(|field| matches!(field, Field::Dispute(_)));
+        let disputes =
+            fields.iter().find_map(|field| if let Field::Dispute(leader) = field { Some(*leader) } else { None });
         for field in fields {
             if let Field::Fingerprint(last, sums) = *field {
-                divergence.voters.insert(from, VoterTree { last, fingerprint: sums.into(), has_dispute });
+                divergence.voters.insert(from, VoterTree { last, fingerprint: sums.into(), disputes });
             }
         }
-        if may_rebuild && !divergence.is_rebuilt && fields.contains(&Field::Dispute(*me)) {
+        if may_rebuild && !divergence.is_rebuilt && disputes == Some(*me) {
             self.doubt_tree(from);
         }
         self.review_dispute();

@@ -104,7 +104,7 @@ impl<S: SharedTree> Step<'_, S> {
         tree.swap_tracker(&mut rebuild.tracker);
         if let Some(quorum) = &mut self.member.quorum {
             put_configuration(&quorum.membership, &mut tree, self.now.wall_ms);
-            quorum.divergence.rebuilt(tree.fingerprint() != rebuild.fingerprint);
+            self.review_rebuilt_tree(tree.fingerprint() != rebuild.fingerprint);
         }
         self.replace_tree(tree, self.member.is_partial);
         self.member.ending = None;

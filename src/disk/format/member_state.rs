@@ -31,8 +31,8 @@ pub struct MemberState {
     /// Up to this zxid, the standalone server's clients have changed no znode. This is recorded because it cannot be
     /// derived from a snapshot.
     pub standalone_idle_until: i64,
-    /// The zxid of a logged transaction whose digest did not match this member's tree, and the id of the leader that
-    /// sent it, or -1 if unknown. That leader's tree may have been the wrong one. So if recovery finds the mismatch
+    /// The zxid after which this member's tree differed from its leader's, and the id of that leader, or -1 if it is
+    /// unknown or no longer disputed. That leader's tree may have been the wrong one. So if recovery finds the mismatch
     /// again, it does not report damage, and a quorum decides which tree is right.
     pub disputed: Option<(i64, i64)>,
     /// The server lists with which a leader may still be serving. A new leader needs a quorum of each.
@@ -61,6 +61,9 @@ pub enum Phase {
 }
 
 impl MemberState {
+    /// In [`Self::disputed`], in place of a server id.
+    pub(crate) const NO_LEADER: i64 = -1;
+
     /// The initial state of a member with this accepted epoch.
     pub fn new(accepted: i64) -> Self {
         MemberState {
@@ -137,7 +140,18 @@ impl Markers {
         let state = self.state.as_ref()?;
         let is_uncompared =
             *state.accepted.end() == i64::from(zxid.epoch()) && (1..zxid.0).contains(&self.committed.zxid);
-        state.disputed.filter(|(at, _)| Zxid(*at).epoch() >= zxid.epoch()).or(is_uncompared.then_some((zxid.0, -1)))
+        state
+            .disputed
+            .filter(|(at, _)| Zxid(*at).epoch() >= zxid.epoch())
+            .or(is_uncompared.then_some((zxid.0, MemberState::NO_LEADER)))
+    }
+
+    /// The recorded dispute, unless the member has since agreed with a later leader. The log need not show it: no digest
+    /// covers ACLs, and none is compared in the fuzzy range of a snapshot.
+    pub(crate) fn open_dispute(&self, last: Zxid) -> Option<(i64, i64)> {
+        let state = self.state.as_ref()?;
+        let epoch = state.current.unwrap_or(0).max(last.epoch().into());
+        state.disputed.filter(|&(at, leader)| leader != MemberState::NO_LEADER && i64::from(Zxid(at).epoch()) >= epoch)
     }
 }
 
@@ -159,6 +173,22 @@ mod tests {
             let state = Some(MemberState { disputed, ..MemberState::new(accepted) });
             let markers = Markers { state, committed: Committed { zxid: committed, ..Committed::default() } };
             assert_eq!(markers.dispute_at(Zxid(z(5))), expected);
+        }
+    }
+
+    #[test]
+    fn a_dispute_stays_open_until_it_is_withdrawn_or_a_later_epoch_begins() {
+        let at = Zxid::new(2, 5).0;
+        for (leader, current, last_epoch, is_open) in [
+            (3, 2, 2, true),
+            (3, 1, 1, true),
+            (MemberState::NO_LEADER, 2, 2, false),
+            (3, 3, 2, false),
+            (3, 2, 3, false),
+        ] {
+            let state = MemberState { disputed: Some((at, leader)), current: Some(current), ..MemberState::new(3) };
+            let markers = Markers { state: Some(state), ..Markers::default() };
+            assert_eq!(markers.open_dispute(Zxid::new(last_epoch, 5)), is_open.then_some((at, leader)));
         }
     }
 }

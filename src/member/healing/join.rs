@@ -43,7 +43,7 @@ impl<S: SharedTree> Step<'_, S> {
         match packet.kind {
             _ if !self.member.settings.self_healing || self.member.is_in_epoch() => {}
             kind::LEADERINFO => self.consider_offer(packet),
-            kind::SNAP if self.healing().offer.lacks_quorum() && self.refuse_outvoted_snapshot() => {}
+            kind::SNAP if self.healing().offer.lacks_quorum() && self.refuse_disputed_snapshot() => {}
             kind::DIFF | kind::TRUNC | kind::SNAP => {
                 // Not at LEADERINFO, because that epoch may fail to get a quorum.
                 let (lineage, healing) = (self.own_lineage(), self.healing());

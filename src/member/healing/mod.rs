@@ -296,6 +296,13 @@ impl<S: SharedTree> Step<'_, S> {
         self.save_member_state();
     }
 
+    /// The record no longer names a leader. It keeps the zxid, because the log may hold an earlier leader's wrong digest.
+    pub(super) fn withdraw_dispute(&mut self) {
+        if let Some((zxid, _)) = self.healing().state.disputed {
+            self.record_dispute(Zxid(zxid), MemberState::NO_LEADER);
+        }
+    }
+
     /// The files were found damaged when they were loaded again.
     pub(super) fn data_lost(&mut self, why: String) {
         self.healing().finding = Some(Finding::Damaged(why.clone()));

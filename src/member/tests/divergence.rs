@@ -137,17 +137,37 @@ fn a_confirmed_member_forgets_the_earlier_votes_of_its_peer() {
     }
 }
 
+/// Server 2, which `serves` with a quorum or does not, begins a SNAP sync. Returns whether the member stays.
+fn takes_snapshot(world: &mut World, serves: bool) -> bool {
+    world.elect(2);
+    let summary = Summary { serves, lineage: tree_with("/b").lineage(), ..Summary::default() };
+    let info = Packet::bare(kind::LEADERINFO, Zxid::new(2, 0)).encode();
+    asks_for_snapshot(world, extension::attach(info, &Extension(vec![Field::Summary(summary.into())])));
+    world.leader_sends(kind::SNAP, z(1), &[]);
+    world.member.role.learning().is_some()
+}
+
 #[test]
-fn a_confirmed_member_takes_the_snapshot_of_that_leader_only_if_it_has_a_quorum() {
-    for serves in [false, true] {
+fn a_member_that_may_be_right_takes_the_snapshot_of_that_leader_only_if_it_has_a_quorum() {
+    for (third, may_be_right) in [(None, true), (Some("/a"), true), (Some("/c"), false)] {
+        for serves in [false, true] {
+            let mut world = disputing(World::extended_follower());
+            third.into_iter().for_each(|path| disputes_too(&mut world, 3, path));
+            assert_eq!(takes_snapshot(&mut world, serves), serves || !may_be_right, "{third:?} {serves}");
+        }
+    }
+}
+
+#[test]
+fn a_quorum_with_logs_of_different_lengths_outvotes_a_leader_that_offers_only_a_snapshot() {
+    for (disputed, is_candidate) in [(Some(2), true), (Some(1), false), (None, false)] {
         let mut world = disputing(World::extended_follower());
-        disputes_too(&mut world, 3, "/a");
-        world.elect(2);
-        let summary = Summary { serves, lineage: tree_with("/b").lineage(), ..Summary::default() };
-        let info = Packet::bare(kind::LEADERINFO, Zxid::new(2, 0)).encode();
-        asks_for_snapshot(&mut world, extension::attach(info, &Extension(vec![Field::Summary(summary.into())])));
-        world.leader_sends(kind::SNAP, z(1), &[]);
-        assert_eq!(world.member.role.learning().is_some(), serves);
+        let fields = disputed.map(Field::Dispute).into_iter().chain([fingerprint(z(0), &empty_tree())]);
+        vote(&mut world, 3, (3, z(0), 0), fields.collect());
+        assert!(!world.member.quorum().divergence.may_lead());
+        assert!(!takes_snapshot(&mut world, false));
+        world.advance(TIMES.tick_ms);
+        assert_eq!(world.member.quorum().divergence.may_lead(), is_candidate, "{disputed:?}");
     }
 }
 
@@ -177,6 +197,7 @@ fn a_member_whose_memory_was_wrong_votes_and_follows_with_its_files() {
     world.peer_extends(world.leader_link(), vec![fingerprint(z(1), &tree_with("/a"))]);
     finish_rebuild(&mut world, tree_with("/a"));
     assert_eq!(own_vote(&world), (z(1), 1));
+    assert_eq!(world.member.persistent_state().unwrap().1.open_dispute(z(1)), None);
     world.elect(2);
     assert!(!offer(&mut world, 1, true));
 }

@@ -119,7 +119,8 @@ impl<D: Disk> Storage<D> {
             digest_mismatches: replay.digest_mismatches as i64,
         };
         if occasion == Occasion::Start {
-            self.note_start(&tree, recovered.fresh, disputed)?;
+            let open = self.markers().open_dispute(tree.zxid()).filter(|_| self.heals());
+            self.note_start(&tree, recovered.fresh, disputed.or(open))?;
         }
         Ok(Loaded { tree, is_partial, loss: None, recovered, times })
     }
