@@ -188,7 +188,11 @@ fn a_backup_under_load_restores_to_the_exact_digest_at_its_zxid_20_of_20() {
             "{said}"
         );
         // Once more by other code: the doctor plays a start through.
-        let doctor: Value = serde_json::from_str(&done(&["doctor", "--json", name(restored)])).unwrap();
+        let output = oxkeeper(&["doctor", "--json", name(restored)]);
+        let doctor: Value = serde_json::from_slice(&output.stdout).unwrap();
+        // A backup that ends with its snapshot has no log, and the doctor cannot know that none was lost.
+        let has_no_log = doctor["logs"].as_array().unwrap().is_empty();
+        assert_eq!(output.status.code(), Some(has_no_log.into()), "{doctor}");
         assert_eq!((&doctor["state"]["digest"], doctor["safeUpTo"].as_str()), (&logged, Some(zxid.as_str())));
         done(&["verify", name(backup)]);
         // And from another snapshot, where the server's own folder still leads there.
