@@ -412,11 +412,12 @@ def roll(servers: Deployment, before: Sequence[int], after: Sequence[int], is_de
         if wipes:
             servers.wipe(id)
         servers.start_in_order(id)
-        if not leaving:
-            servers.check()
-        elif is_dead and servers.is_java:
-            # Oxkeeper may wait here: the earlier list has no majority until both of its survivors have restarted.
+        if servers.is_java and (is_dead or not leaving):
+            # If a new member is elected, a Java member with the earlier list does not serve until its own restart.
             wait_for(lambda id=id: mode(servers.client(id)))
+        elif not leaving:
+            # With a dead member Oxkeeper may wait: the earlier list has no majority until both survivors have restarted.
+            servers.check()
     for id in leaving * (not is_dead):
         servers.stop(id)
 
