@@ -68,6 +68,8 @@ struct Dispute {
     has_withheld: bool,
     /// The disputed leader has offered a snapshot instead of its log.
     has_refused: bool,
+    /// That leader now has this member's tree, for example after a rebuild.
+    leader_agrees: bool,
     /// Since when this member has been voting in vain.
     looking_since_ms: Option<i64>,
     shuns_until_ms: i64,
@@ -145,8 +147,11 @@ impl Divergence {
         let tree_of = |id| if id == me { Some(own) } else { peer(id).map(|peer| peer.fingerprint) };
         let has_quorum = |tree| voters.is_quorum(|id| tree_of(id) == Some(tree));
         let is_unsettled = |id| id == me || peer(id).is_some_and(|it| it.has_dispute() && !has_quorum(it.fingerprint));
-        let objects = |id| self.voters.get(&id).is_some_and(|it| it.disputes == Some(dispute.leader));
-        let is_ally = |id| id == me || objects(id) && tree_of(id).is_none_or(|tree| tree == own);
+        // A voter that was down may still have a dispute from an earlier epoch of that leader.
+        let objects = |it: &VoterTree| it.disputes == Some(dispute.leader) && it.last.epoch() == last.epoch();
+        let is_ally = |id| tree_of(id).map_or(self.voters.get(&id).is_some_and(objects), |tree| tree == own);
+        // If the leader offers only a snapshot, waiting does not align the logs.
+        let may_agree = |id| id != dispute.leader && (!dispute.has_refused || self.voters.get(&id).is_none_or(objects));
         // The members that have logged a foreign DIFF agree with each other on a mixture of two histories.
         let may_be_right = !dispute.mismatch.may_be_foreign;
         let verdict = match dispute.verdict {
@@ -165,14 +170,14 @@ impl Divergence {
                 tracing::warn!(leader = dispute.leader, "a quorum disputes the leader's data, so it counts as wrong");
                 Verdict::Confirmed
             }
-            _ if voters.is_quorum(|id| tree_of(id).map_or(id != dispute.leader, |tree| tree == own)) => Verdict::Open,
+            _ if voters.is_quorum(|id| tree_of(id).map_or(may_agree(id), |tree| tree == own)) => Verdict::Open,
             _ if voters.ids().all(is_unsettled) => Verdict::Tied,
             _ => Verdict::Outvoted,
         };
         if verdict == Verdict::Confirmed && dispute.verdict != verdict {
             dispute.shuns_until_ms = dispute.shuns_until_ms.max(now_ms + 2 * sync_ms);
         }
-        dispute.verdict = verdict;
+        (dispute.verdict, dispute.leader_agrees) = (verdict, tree_of(dispute.leader) == Some(own));
         if verdict == Verdict::Confirmed {
             // These voters reach the same verdict, whatever they have voted for before it.
             dispute.supporters.retain(|id, _| !peer(*id).is_some_and(|it| it.has_dispute() && it.fingerprint == own));
@@ -182,7 +187,7 @@ impl Divergence {
             is_candidate: matches!(dispute.verdict, Verdict::Confirmed | Verdict::Tied)
                 || may_be_right && has_waited
                 || mutant::is(Mutant::DisputedTreeLeads),
-            shuns_leader: !dispute.yields() && now_ms < dispute.shuns_until_ms && tree_of(dispute.leader) != Some(own),
+            shuns_leader: !dispute.yields() && now_ms < dispute.shuns_until_ms && !dispute.leader_agrees,
         };
         std::mem::replace(&mut dispute.stance, stance) != stance
     }
@@ -203,6 +208,7 @@ impl Dispute {
             has_yielded: false,
             has_withheld: false,
             has_refused: false,
+            leader_agrees: false,
             looking_since_ms: None,
             shuns_until_ms: shuns_until_ms.unwrap_or(i64::MIN),
             stance: Stance { is_candidate: false, shuns_leader: shuns_until_ms.is_some() },
@@ -218,7 +224,8 @@ impl Dispute {
     /// Whether this member refuses the snapshot of a `leader` that has no quorum yet.
     fn refuses_snapshot_of(&self, leader: ServerId) -> bool {
         let is_undecided = self.verdict == Verdict::Open && !self.mismatch.is_of_sessions;
-        leader == self.leader && !self.has_yielded && (is_undecided || self.verdict == Verdict::Confirmed)
+        let may_be_wrong = !self.leader_agrees && (is_undecided || self.verdict == Verdict::Confirmed);
+        leader == self.leader && !self.has_yielded && may_be_wrong
     }
 
     /// Whether this member takes the snapshot of a `leader` that has not confirmed its tree, even if that leader has no
@@ -284,7 +291,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
         self.set_guard(Guard::Diverged(mismatch.zxid, leader));
         if !mismatch.may_be_foreign {
-            self.record_dispute(mismatch.zxid, leader);
+            self.record_dispute(mismatch.zxid, (!mismatch.is_of_sessions).then_some(leader));
         }
         self.disconnect_all_clients();
         self.end_role_and_pause("this server's data differs from the leader's", times.tick_ms);

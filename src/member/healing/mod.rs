@@ -290,16 +290,17 @@ impl<S: SharedTree> Step<'_, S> {
         self.save_member_state();
     }
 
-    /// The log now holds a digest of `leader` that does not fit this member's tree after `zxid`.
-    pub(super) fn record_dispute(&mut self, zxid: Zxid, leader: ServerId) {
-        self.healing().state.disputed = Some((zxid.0, leader));
+    /// The log may now hold a digest that does not fit this member's tree after `zxid`. With a `leader`, the dispute
+    /// continues after a restart even if it does not.
+    pub(super) fn record_dispute(&mut self, zxid: Zxid, leader: Option<ServerId>) {
+        self.healing().state.disputed = Some((zxid.0, leader.unwrap_or(MemberState::NO_LEADER)));
         self.save_member_state();
     }
 
     /// The record no longer names a leader. It keeps the zxid, because the log may hold an earlier leader's wrong digest.
     pub(super) fn withdraw_dispute(&mut self) {
         if let Some((zxid, _)) = self.healing().state.disputed {
-            self.record_dispute(Zxid(zxid), MemberState::NO_LEADER);
+            self.record_dispute(Zxid(zxid), None);
         }
     }
 

@@ -159,15 +159,26 @@ fn a_member_that_may_be_right_takes_the_snapshot_of_that_leader_only_if_it_has_a
 }
 
 #[test]
-fn a_quorum_with_logs_of_different_lengths_outvotes_a_leader_that_offers_only_a_snapshot() {
-    for (disputed, is_candidate) in [(Some(2), true), (Some(1), false), (None, false)] {
+fn a_member_takes_the_snapshot_of_a_disputed_leader_that_now_has_its_tree() {
+    let mut world = disputing(World::extended_follower());
+    vote(&mut world, 2, (2, z(1), 1), vec![fingerprint(z(1), &tree_with("/a"))]);
+    assert!(takes_snapshot(&mut world, false));
+}
+
+#[test]
+fn logs_that_cannot_be_compared_outvote_a_leader_only_if_a_quorum_disputes_it_in_one_epoch() {
+    for (disputed, last, outvotes) in
+        [(Some(2), z(2), true), (Some(2), Zxid::new(0, 9), false), (Some(1), z(2), false), (None, z(2), false)]
+    {
         let mut world = disputing(World::extended_follower());
-        let fields = disputed.map(Field::Dispute).into_iter().chain([fingerprint(z(0), &empty_tree())]);
-        vote(&mut world, 3, (3, z(0), 0), fields.collect());
+        let fields = disputed.map(Field::Dispute).into_iter().chain([fingerprint(last, &empty_tree())]);
+        vote(&mut world, 3, (3, last, 0), fields.collect());
         assert!(!world.member.quorum().divergence.may_lead());
         assert!(!takes_snapshot(&mut world, false));
         world.advance(TIMES.tick_ms);
-        assert_eq!(world.member.quorum().divergence.may_lead(), is_candidate, "{disputed:?}");
+        world.advance(TIMES.tick_ms);
+        assert_eq!(world.member.quorum().divergence.may_lead(), outvotes, "{disputed:?} {last}");
+        assert_eq!(takes_snapshot(&mut world, false), !outvotes, "{disputed:?} {last}");
     }
 }
 
