@@ -155,7 +155,9 @@ impl World {
                     self.check().input(p.n, id);
                     let session = thread.reactor.connection(number).and_then(reactor::Connection::session);
                     self.say(p.n, format_args!("reads {} bytes of connection {id}", bytes.len()));
-                    self.check().client_input(p, session);
+                    // The reactor takes its deliveries first, and reads nothing from a connection that they close.
+                    let is_closed = p.shared.mailbox(reactor).has(|item| matches!(item, Item::CloseAll));
+                    self.check().client_input(p, session.filter(|_| !is_closed));
                     self.turn(p, reactor, Some((number, &bytes)))?;
                 }
                 ToServer::Fin => self.close_connection(p, reactor, number)?,
