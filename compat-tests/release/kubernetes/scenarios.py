@@ -103,12 +103,17 @@ def volumes(zk):
                 lose_volumes(zk, lost)
 
 
-def lose_a_majority(zk, lost):
+def lose_a_majority(zk, lost, down=()):
     lose_volumes(zk, lost)
     time.sleep(OBSERVE_SECONDS)
     assert not zk.leaders(), "the ensemble serves without an operator's decision"
+    zk.fail(*down)
     for ordinal in lost:
         assert zk.pods()[ordinal].execute("oxkeeper", "recover", "--rejoin", "--yes", "/data").wait() == 0
+    if down:
+        time.sleep(OBSERVE_SECONDS)
+        assert not zk.leaders(), "empty pods have founded an ensemble while the survivors were down"
+        zk.release(*down)
 
 
 def repairs(zk):
@@ -138,7 +143,7 @@ def repairs(zk):
         # From here on, every quorum includes a pod that keeps its volume.
         zk.fail(0)
         zk.await_write()
-        lose_a_majority(zk, [0, 1, 2])
+        lose_a_majority(zk, [0, 1, 2], down=[3, 4])
 
 
 def released(zk):

@@ -7,7 +7,7 @@
 # A waiting pod runs a placeholder: a server without peers or data, which answers the probes. The other pods read the
 # pod's state from the quorum port in the placeholder's status report.
 EMPTY=2901 ALL_EMPTY=2902
-placeholder=""
+placeholder="" survivor=""
 
 stop_placeholder() {
     [ -z "$placeholder" ] || { kill -KILL "$placeholder" && wait "$placeholder"; } 2>/dev/null || true
@@ -26,9 +26,19 @@ announce() {
     placeholder=$!
 }
 
+# report ID
+report() { timeout 3 oxkeeper 4lw "$(host "$1")" "$ENSEMBLE_PORT" srvr+ 2>/dev/null; }
+
 # announces ID STATE
-announces() {
-    [[ "$(timeout 3 oxkeeper 4lw "$(host "$1")" "$ENSEMBLE_PORT" srvr+ 2>/dev/null)" == *"\"id\":$1,"*"\"peer_ports\":[$2,"* ]]
+announces() { [[ "$(report "$1")" == *"\"id\":$1,"*"\"peer_ports\":[$2,"* ]]; }
+
+# find_survivor: sets `survivor` to the id of a running member that has data.
+find_survivor() {
+    local other
+    for other in $(seq "$(</chart/replicas)"); do
+        [[ "$(report "$other")" != *"\"id\":$other,"*'"zxid":'[1-9]* ]] || { survivor=$other && return; }
+    done
+    return 1
 }
 
 others_are_empty() {
@@ -38,14 +48,15 @@ others_are_empty() {
     done
 }
 
-# await_ensemble: returns when an ensemble answers or this member may vote. `oxkeeper recover --rejoin` also allows that.
+# await_ensemble: returns when an ensemble answers or this member may vote. After `oxkeeper recover --rejoin` it may
+# vote as soon as there is a survivor.
 await_ensemble() {
     local state=$EMPTY
     echo "the volume is empty: waiting until the ensemble has a quorum, or until all $(</chart/replicas) pods run with empty volumes." \
         "If a majority of the volumes is lost, see 'Lost volumes' in docs/kubernetes.md" >&2
     trap 'stop_placeholder; exit 143' TERM
     announce $state
-    until [ -e /data/initialize ] || members >/dev/null 2>&1; do
+    until members >/dev/null 2>&1 || { [ -e /data/initialize ] && find_survivor; }; do
         sleep 1
         case "$(own_id):$state" in
             "1:$EMPTY") if others_are_empty; then state=$ALL_EMPTY && announce $state; fi ;;
@@ -54,6 +65,7 @@ await_ensemble() {
                 # An earlier start without a database leaves epoch files that would contradict a new one.
                 rm -f /data/version-2/{currentEpoch,acceptedEpoch,memberState}
                 touch /data/initialize
+                break
             fi ;;
         esac
     done

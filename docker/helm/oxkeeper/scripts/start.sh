@@ -16,6 +16,9 @@ has_data() { compgen -G '/data/version-2/snapshot.*' || compgen -G '/data/versio
 if servers="$(members 2>/dev/null)"; then
     # A volume of a removed member still holds the membership of its time.
     grep -q "^server\.$id=" <<<"$servers" || [ ! -d /data/version-2 ] || touch /data/version-2/resetMembership
+elif [ -n "${survivor:-}" ]; then
+    # In this list, empty pods are no quorum by themselves. The survivor's first vote replaces it with the membership.
+    servers="$(server_line "$survivor")"
 else
     # If the ensemble has been resized, the membership in the data directory replaces this list.
     servers="$(server_line 1; server_line 2; server_line 3)"
