@@ -268,7 +268,7 @@ impl<S: SharedTree> Step<'_, S> {
                 format!("the leader's epoch {epoch} is older than this server's current epoch {}", epochs.current);
             self.end_role_and_pause(why, pause_ms);
         } else if epoch < epochs.accepted {
-            if self.observes_earlier_epoch(epoch) {
+            if self.joins_earlier_epoch(epoch) {
                 return self.member.ending.is_none();
             }
             // Without a pause, this server would be back at once.
@@ -282,11 +282,12 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.ending.is_none()
     }
 
-    /// A leader begins a later epoch for a voter that has accepted one, but not for an observer. So after `syncLimit` an
-    /// observer follows an established leader anyway. Its `acceptedEpoch` stays, in case it votes again.
-    fn observes_earlier_epoch(&mut self, epoch: i64) -> bool {
+    /// A leader begins a later epoch for a voter that has accepted one, but not for an observer or a server outside the
+    /// membership. So after `syncLimit` these follow an established leader anyway. Their `acceptedEpoch` stays, in case
+    /// they vote again.
+    fn joins_earlier_epoch(&mut self, epoch: i64) -> bool {
         let (now_ms, sync_ms) = (self.now.ms(), self.member.settings.times.sync_ms);
-        let applies = self.member.settings.self_healing && self.member.role.as_learner().learner.observes();
+        let applies = self.member.settings.self_healing && !self.member.quorum().membership.votes();
         let quorum = self.member.quorum();
         let has_lasted = applies
             && quorum.election.vote().epoch == epoch

@@ -84,6 +84,9 @@ impl<S: SharedTree> Step<'_, S> {
                 true => "a reconfiguration makes this observer a voter; reconnecting as a follower",
                 false => "a reconfiguration removes this server",
             });
+        } else if quorum.membership.votes() && learning.epochs.accepted > learning.learner.epoch() {
+            // As a voter it must acknowledge nothing in this epoch. When it reconnects, the leader begins a later one.
+            self.end_role("a reconfiguration makes this server a voter, and it has accepted a later epoch");
         }
     }
 

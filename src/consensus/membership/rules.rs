@@ -34,6 +34,12 @@ impl<D> Membership<D> {
         observes(&self.active) && (!self.is_pending() || observes(&self.last_seen))
     }
 
+    /// Whether this server is a voter in the active or the proposed configuration.
+    pub(crate) fn votes(&self) -> bool {
+        let votes = |ensemble: &Ensemble| ensemble.voters().any(|voter| voter.id == self.me);
+        votes(&self.active) || self.is_pending() && votes(&self.last_seen)
+    }
+
     /// The configurations with which a new leader begins.
     pub fn term(&self) -> (zab::Membership, Pending) {
         let pending = if self.is_pending() {

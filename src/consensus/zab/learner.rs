@@ -169,8 +169,8 @@ impl Learner {
         self.epochs.current = current;
     }
 
-    /// Lowers the accepted epoch in memory, so that this server can join a leader of `epoch`. Only an observer may do
-    /// so, because no quorum relies on it to reject earlier epochs.
+    /// Lowers the accepted epoch in memory, so that this server can join a leader of `epoch`. Only a server that
+    /// does not vote may do so, because no quorum relies on it to reject earlier epochs.
     pub(crate) fn lower_accepted_epoch(&mut self, epoch: i64) {
         self.epochs.accepted = epoch;
     }

@@ -180,6 +180,30 @@ fn leaders_with_an_older_epoch_are_rejected_and_foreign_after_sync_limit() {
     }
 }
 
+#[test]
+fn a_server_outside_the_membership_follows_an_earlier_epoch_until_it_is_to_vote() {
+    for (next_voters, stays) in [([2, 3, 4], true), ([1, 2, 3], false)] {
+        let setup = Setup { epochs: Epochs { accepted: 3, current: 1 }, ..Setup::ensemble(&[2, 3], &[]) };
+        let mut world = Setup { reconfig: true, ..setup }.start();
+        for has_lasted in [false, true] {
+            world.connect_to_leader();
+            world.member.quorum().election.set_epoch(1);
+            world.leader_sends(kind::LEADERINFO, z(0), &[]);
+            assert_eq!(world.member.elected().is_some(), has_lasted);
+            world.advance(if has_lasted { 0 } else { TIMES.sync_ms });
+        }
+        world.leader_sends(kind::DIFF, Zxid::ZERO, &[]);
+        world.finish_sync();
+
+        let (link, text) = (world.leader_link(), servers(&next_voters, &[], z(1).0));
+        world.sent.clear();
+        let txn = Txn::SetData { path: Some("/zookeeper/config".into()), data: Some(text.as_bytes()), version: -1 };
+        world.leader_sends_txn(kind::PROPOSAL, 1, 1, OpCode::RECONFIG, txn);
+        world.fsync();
+        assert_eq!((world.peer_reads(link, kind::ACK).is_some(), world.epochs.accepted), (stays, 3));
+    }
+}
+
 /// A follower whose leader has begun a sync with a TRUNC or SNAP packet.
 pub fn replacing_files(kind: i32, zxid: Zxid) -> World {
     let mut setup = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.tree.set_zxid(Zxid(9)));
