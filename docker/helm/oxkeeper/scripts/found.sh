@@ -33,6 +33,7 @@ report() { timeout 3 oxkeeper 4lw "$(host "$1")" "$ENSEMBLE_PORT" srvr+ 2>/dev/n
 announces() { [[ "$(report "$1")" == *"\"id\":$1,"*"\"peer_ports\":[$2,"* ]]; }
 
 # find_survivor: sets `survivor` to the id of a running member that has data.
+# shellcheck disable=SC2034  # start.sh reads it.
 find_survivor() {
     local other
     for other in $(seq "$(</chart/replicas)"); do
