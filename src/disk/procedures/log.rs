@@ -2,8 +2,10 @@
 //! Must not depend on a thread or a queue: the driver collects entries while a write is in progress.
 
 use super::Storage;
+use super::snapshot::ReadTree;
 use crate::disk::{Disk, LogOptions, LogStats, LogWriter, SnapshotPolicy, StoreError};
 use crate::mutant::{self, Mutant};
+use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -124,9 +126,14 @@ impl<D: Disk> TxnLog<D> {
     /// a snapshot, unless the previous one is still being written.
     ///
     /// `is_synced` is false while the member is looking or synchronizing. Its tree may then hold transactions that are
-    /// never committed, so the snapshot waits.
-    pub(crate) fn roll_for_snapshot(&mut self, is_synced: impl FnOnce() -> bool) -> Result<bool, StoreError> {
-        if !(self.is_snapshot_due(0) && is_synced()) {
+    /// never committed, so the snapshot waits. It also waits while it would get the name of an existing snapshot: a
+    /// program that is copying the directory would read the new content, but not the new log that completes it.
+    pub(crate) fn roll_for_snapshot(
+        &mut self,
+        tree: &impl ReadTree,
+        is_synced: impl FnOnce() -> bool,
+    ) -> Result<bool, StoreError> {
+        if !(self.is_snapshot_due(0) && is_synced()) || self.storage.has_snapshot(tree.read(Tree::last_transaction)) {
             return Ok(false);
         }
         self.writer.roll_over()?;

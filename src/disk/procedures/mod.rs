@@ -126,6 +126,10 @@ impl<D: Disk> Storage<D> {
         newest.is_none_or(|newest| newest.zxid >= zxid)
     }
 
+    fn has_snapshot(&self, zxid: Zxid) -> bool {
+        self.dirs.list_snapshots(&self.disk).is_ok_and(|snapshots| snapshots.iter().any(|it| it.zxid == zxid))
+    }
+
     fn newest_snapshot_bytes(&self) -> u64 {
         let newest = self.dirs.list_snapshots(&self.disk).ok().and_then(|snapshots| snapshots.into_iter().next());
         newest.map_or(0, |snapshot| self.file_bytes(&self.dirs.snapshots.join(snapshot.name)))

@@ -29,6 +29,16 @@ pub(super) fn member(seed: u64, zxids: &[Zxid]) -> (Storage<SimDisk>, Tree) {
 }
 
 #[test]
+fn a_scheduled_snapshot_waits_until_it_replaces_no_other() {
+    let (storage, mut tree) = member(0, &[Zxid::new(1, 1)]);
+    storage.write_snapshot(&tree, false).unwrap();
+    let mut log = storage.open_log(LogOptions::default(), 0, storage.snap_count());
+    assert!(!log.roll_for_snapshot(&tree, || true).unwrap());
+    tree.set_zxid(Zxid::new(1, 2));
+    assert!(log.roll_for_snapshot(&tree, || true).unwrap());
+}
+
+#[test]
 fn a_member_with_a_damaged_membership_starts_without_data() {
     let (storage, _) = member(0, &[Zxid::new(1, 1)]);
     storage.disk.install(&storage.dirs.snapshots.join("membership"), vec![0; 4]);

@@ -85,7 +85,7 @@ impl Log {
             let _ = flushed.send(());
         } else if !entries.is_empty() {
             held.log.write(&entries, |group| self.acknowledge(group))?;
-            if held.log.roll_for_snapshot(|| self.host.is_synced())? {
+            if held.log.roll_for_snapshot(self.host.tree(), || self.host.is_synced())? {
                 self.host.finish_logged();
                 self.snapshotter.files.log_closed();
                 self.snapshotter.start();

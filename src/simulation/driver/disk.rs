@@ -158,7 +158,7 @@ impl World {
             p.stall.ends(self.clock(p.n));
             return self.report_logged(p, last);
         }
-        if disk.log.roll_for_snapshot(|| p.status.mode.serves())? {
+        if disk.log.roll_for_snapshot(&*p.shared.tree.borrow(), || p.status.mode.serves())? {
             self.start_snapshot(p);
         }
         let delay = self.disk_delay(p.n) / 2;
