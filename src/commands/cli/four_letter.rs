@@ -13,6 +13,8 @@ const USAGE: &str = "Usage: oxkeeper 4lw <host> <port> <command> [secure: true|f
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The response is cut off here. The limit allows for a dump of very many watches.
 const RESPONSE_BYTES_MAX: u64 = 1 << 30;
+/// The type and major version of the record with which a TLS server rejects plaintext.
+const TLS_ALERT: [u8; 2] = [21, 3];
 
 /// Runs the command and returns its exit code. `variable` looks up an environment variable.
 pub fn run(arguments: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
@@ -74,28 +76,43 @@ fn exchange_with_timeout(stream: TcpStream, word: &str, tls: Option<&Dialler>) -
 fn exchange(mut stream: impl Read + Write, word: &str) -> std::io::Result<Vec<u8>> {
     stream.write_all(word.as_bytes())?;
     let mut response = Vec::new();
-    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response)?;
-    Ok(response)
+    let read = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response);
+    if response.starts_with(&TLS_ALERT) {
+        let why = "the port requires TLS: set the client's TLS properties, or use a plaintext port";
+        return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why));
+    }
+    read.map(|_| response)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_word_is_sent_and_the_answer_is_read_to_its_end() {
+    fn ask_mock(host: &str, response: &'static [u8]) -> std::io::Result<Vec<u8>> {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = server.local_addr().unwrap().port();
         let received = std::thread::spawn(move || {
             let (mut stream, _) = server.accept().unwrap();
             let mut word = [0; 4];
             stream.read_exact(&mut word).unwrap();
-            stream.write_all(b"Mode: standalone\n").unwrap();
+            stream.write_all(response).unwrap();
             word
         });
-        // zoo.cfg puts IPv6 addresses in brackets. The test uses IPv4, because not every machine has IPv6.
-        assert_eq!(ask("[127.0.0.1]", port, "srvr", None).unwrap(), b"Mode: standalone\n");
+        let result = ask(host, port, "srvr", None);
         assert_eq!(&received.join().unwrap(), b"srvr");
+        result
+    }
+
+    #[test]
+    fn a_word_is_sent_and_the_answer_is_read_to_its_end() {
+        // zoo.cfg puts IPv6 addresses in brackets. The test uses IPv4, because not every machine has IPv6.
+        assert_eq!(ask_mock("[127.0.0.1]", b"Mode: standalone\n").unwrap(), b"Mode: standalone\n");
         assert_eq!(run(["127.0.0.1".to_owned()], |_| None), 2);
+    }
+
+    #[test]
+    fn a_tls_alert_is_not_a_response() {
+        let error = ask_mock("127.0.0.1", &[21, 3, 3, 0, 2, 2, 50]).unwrap_err();
+        assert!(error.to_string().contains("requires TLS"), "{error}");
     }
 }
