@@ -287,3 +287,21 @@ fn restored_data_goes_on_with_its_sequence_counters() {
     assert_eq!(create(server.address(), 1), "/queue/item-0000000007");
     server.stop().unwrap();
 }
+
+#[test]
+fn restore_warns_of_a_backup_without_its_manifest() {
+    let folder = tempfile::tempdir().unwrap();
+    let [data, backup] = ["data", "backup"].map(|part| folder.path().join(part));
+    let server = start(&data, "");
+    done(&["cli", "-server", &server.address().to_string(), "create", "/a"]);
+    server.stop().unwrap();
+    done(&["backup", name(&data), name(&backup)]);
+    let warns = |from: &Path, to: &str| {
+        let output = oxkeeper(&["restore", name(from), name(&folder.path().join(to))]);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).contains("has no backup.json")
+    };
+    assert!(!warns(&data, "first") && !warns(&backup, "second"));
+    std::fs::remove_file(backup.join("backup.json")).unwrap();
+    assert!(warns(&backup, "third"));
+}

@@ -20,7 +20,7 @@ use crate::disk::procedures::disaster_recovery::{Survivor, aside_at, latest_epoc
 use crate::disk::restore_placeholder::refuse_unfinished;
 use crate::disk::{
     Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, LogReader, Privacy, ReadOptions, RealDisk, SnapshotName,
-    StoreError, folder_of, read_epoch, read_snapshot, write_epoch,
+    StoreError, WATERMARK, folder_of, read_epoch, read_snapshot, write_epoch,
 };
 use crate::wire::proto::Zxid;
 
@@ -106,6 +106,14 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     out.flush()?;
     if let Some(differences) = copied.differences() {
         print_diagnostic(&differences);
+    }
+    if args.backup.is_dir() && source.manifest.is_none() && !source.from.logs.join(WATERMARK).is_file() {
+        print_diagnostic(&format!(
+            "{} has no backup.json, so missing transactions at its end cannot be detected. Check that {} is the one \
+             that you expect",
+            args.backup.display(),
+            copied.zxid
+        ));
     }
     if let Some(aside) = aside {
         print_diagnostic(&format!("The old files are in {}", aside.display()));

@@ -465,6 +465,7 @@ fn a_single_snapshot_can_begin_a_new_ensemble() {
         let (code, _, refused) = text(&["restore", &name(&snapshot), &name(&root.path().join("new"))]);
         assert!(code != 0 && refused.contains("complete only with its logs"), "{refused}");
         std::fs::rename(snapshot, root.path().join("backup")).unwrap();
+        assert!(verify(root.path()).1.contains("name a backup directory"));
         let restored = restore(root.path(), "new", &["--new-ensemble"]).unwrap();
         assert_eq!(restored.0, zxid);
         let (code, printed, _) = text(&["doctor", &name(&root.path().join("new"))]);

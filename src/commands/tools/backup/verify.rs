@@ -24,6 +24,10 @@ pub struct Verify {
 /// Verifies. Exit code 0: intact, 1: intact, but with harmless digest mismatches, 2: a server would refuse the data.
 pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
     super::refuse_as_source(&args.backup).map_err(Failure::at_risk)?;
+    if args.backup.is_file() {
+        let remedy = "name a backup directory. To check a snapshot, restore it into a new directory";
+        return Err(Failure::with_code(2, format!("{}: this is a file: {remedy}", args.backup.display())));
+    }
     let manifest = Manifest::read(&args.backup).map_err(Failure::at_risk)?;
     let manifest = manifest.ok_or_else(|| {
         Failure::with_code(
