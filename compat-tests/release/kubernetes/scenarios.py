@@ -146,6 +146,16 @@ def repairs(zk):
         lose_a_majority(zk, [0, 1, 2], down=[3, 4])
 
 
+def secured(zk):
+    zk.node.dns_cache_seconds[zk.namespace] = 0
+    zk.issue_certificate()
+    zk.secret("tls", ["tls.key", "tls.crt", "ca.crt"], "kubernetes.io/tls")
+    with zk.step("install", 3):
+        zk.upgrade("tls.secretName=tls,minReadySeconds=0")
+    with zk.step("lose-a-majority", 3, is_planned=False):
+        lose_a_majority(zk, zk.pods().keys() - zk.leaders())
+
+
 def released(zk):
     zk.issue_certificate()
     zk.secret("tls", ["tls-combined.pem", "ca.crt"])
@@ -229,7 +239,7 @@ def run(node, scenario):
 
 
 def main():
-    scenarios = {one.__name__: one for one in (rolls, resizes, volumes, repairs, released, argo, backups, manifest)}
+    scenarios = {one.__name__: one for one in (rolls, resizes, volumes, repairs, secured, released, argo, backups, manifest)}
     if not (WORK / "released-chart/Chart.yaml").exists():
         del scenarios["released"]
     wanted = [scenarios[name] for name in sys.argv[2:] or scenarios]

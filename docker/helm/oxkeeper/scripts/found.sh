@@ -26,8 +26,8 @@ announce() {
     placeholder=$!
 }
 
-# report ID
-report() { timeout 3 oxkeeper 4lw "$(host "$1")" "$ENSEMBLE_PORT" srvr+ 2>/dev/null; }
+# report ID [IS_TLS]: a placeholder never uses TLS.
+report() { CLIENT_JVMFLAGS="$(client_flags)" timeout 3 oxkeeper 4lw "$(host "$1")" "$ENSEMBLE_PORT" srvr+ "${2:-false}" 2>/dev/null; }
 
 # announces ID STATE
 announces() { [[ "$(report "$1")" == *"\"id\":$1,"*"\"peer_ports\":[$2,"* ]]; }
@@ -35,9 +35,10 @@ announces() { [[ "$(report "$1")" == *"\"id\":$1,"*"\"peer_ports\":[$2,"* ]]; }
 # find_survivor: sets `survivor` to the id of a running member that has data.
 # shellcheck disable=SC2034  # start.sh reads it.
 find_survivor() {
-    local other
+    local other is_tls=false
+    [ ! -d /tls ] || is_tls=true
     for other in $(seq "$(</chart/replicas)"); do
-        [[ "$(report "$other")" != *"\"id\":$other,"*'"zxid":'[1-9]* ]] || { survivor=$other && return; }
+        [[ "$(report "$other" $is_tls)" != *"\"id\":$other,"*'"zxid":'[1-9]* ]] || { survivor=$other && return; }
     done
     return 1
 }
