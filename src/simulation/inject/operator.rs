@@ -79,6 +79,7 @@ pub fn choose_history(world: &mut World) {
     let voters = Voters::of(&list);
     let mut candidates = Vec::from_iter(voters.ids().filter(|id| voters.weight(*id) > 0).map(|id| id as usize - 1));
     candidates.shuffle(&mut world.random);
+    candidates.retain(|n| tools_accept(world, *n));
     for n in candidates {
         if let Some(last) = run_tool(world, n, Storage::choose_own_data).flatten() {
             world.note(n, "is chosen with", last.0, 0);
