@@ -58,11 +58,12 @@ final class NodeStories {
                 a.say("  a child", () -> a.zk.create(made[0] + "/child", null, Matrix.OPEN, CreateMode.PERSISTENT));
                 a.say("  the same once more", () -> a.zk.create(again, null, Matrix.OPEN, mode, null, ttl));
             }
-            for (long ttl : new long[] {0, -1, 1, 1099511627775L, 1099511627776L}) {
+            // A node that expires takes a zxid, so short TTLs belong in the section "containers".
+            for (long ttl : new long[] {0, -1, 3_600_000, 1099511627775L, 1099511627776L}) {
                 a.say("create with a TTL of " + ttl, () -> a.zk.create(root + "/ttl" + ttl, null, Matrix.OPEN, CreateMode.PERSISTENT_WITH_TTL, null, ttl));
             }
-            a.say("delete the node with a TTL of 1", () -> {
-                a.zk.delete(root + "/ttl1", -1);
+            a.say("delete the node with a TTL of 3600000", () -> {
+                a.zk.delete(root + "/ttl3600000", -1);
                 return null;
             });
             a.say("getEphemerals", () -> Transcript.names(a.zk.getEphemerals()));
@@ -182,7 +183,7 @@ final class NodeStories {
             });
             a.say("next", () -> a.zk.create(root + "/s-", null, Matrix.OPEN, seq));
             a.say("an empty name", () -> a.zk.create(root + "/", null, Matrix.OPEN, seq));
-            a.say("with a TTL", () -> a.zk.create(root + "/l", null, Matrix.OPEN, CreateMode.PERSISTENT_SEQUENTIAL_WITH_TTL, null, 100_000));
+            a.say("with a TTL", () -> a.zk.create(root + "/l", null, Matrix.OPEN, CreateMode.PERSISTENT_SEQUENTIAL_WITH_TTL, null, 3_600_000));
             a.say("a name that is taken", () -> a.zk.create(root + "/x0000000008", null, Matrix.OPEN, CreateMode.PERSISTENT));
             a.say("  the next is eight", () -> a.zk.create(root + "/y", null, Matrix.OPEN, seq));
             a.say("a name that will be wanted", () -> a.zk.create(root + "/z0000000010", null, Matrix.OPEN, CreateMode.PERSISTENT));

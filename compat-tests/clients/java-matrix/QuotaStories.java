@@ -93,8 +93,10 @@ final class QuotaStories {
             a.say("a container that never had one", () -> a.zk.create(root + "/unused", null, Matrix.OPEN, CreateMode.CONTAINER));
             a.say("a container that keeps its child", () -> a.zk.create(root + "/kept", null, Matrix.OPEN, CreateMode.CONTAINER));
             a.say("  the child", () -> a.zk.create(root + "/kept/x", null, Matrix.OPEN, CreateMode.PERSISTENT));
-            a.say("a node for 100 ms with a child", () -> a.zk.create(root + "/parent", null, Matrix.OPEN, CreateMode.PERSISTENT_WITH_TTL, null, 100));
-            a.say("  the child", () -> a.zk.create(root + "/parent/x", null, Matrix.OPEN, CreateMode.PERSISTENT));
+            // One transaction, so that the node cannot expire before it has its child.
+            a.say("a node for 100 ms with a child", () -> Transcript.results(a.zk.multi(List.of(
+                    Op.create(root + "/parent", null, Matrix.OPEN, CreateMode.PERSISTENT_WITH_TTL, 100),
+                    Op.create(root + "/parent/x", null, Matrix.OPEN, CreateMode.PERSISTENT)))));
             a.say("a node for an hour", () -> a.zk.create(root + "/hour", null, Matrix.OPEN, CreateMode.PERSISTENT_WITH_TTL, null, 3_600_000));
             a.events();
             a.say("the container loses its child", () -> {
@@ -103,9 +105,11 @@ final class QuotaStories {
             });
             Matrix.until("the container is gone", 20, () -> a.zk.exists(full, false) == null);
             a.events();
-            a.say("a node for 100 ms", () -> a.zk.create(root + "/short", null, Matrix.OPEN, CreateMode.PERSISTENT_WITH_TTL, null, 100));
-            Matrix.until("it is gone", 20, () -> a.zk.exists(root + "/short", false) == null);
-            a.events();
+            for (long ttl : new long[] {100, 1}) {
+                a.say("a node for " + ttl + " ms", () -> a.zk.create(root + "/short", null, Matrix.OPEN, CreateMode.PERSISTENT_WITH_TTL, null, ttl));
+                Matrix.until("it is gone", 20, () -> a.zk.exists(root + "/short", false) == null);
+                a.events();
+            }
             a.say("children", () -> Transcript.names(a.zk.getChildren(root, false)));
             a.say("the node with a child loses it", () -> {
                 a.zk.delete(root + "/parent/x", -1);
