@@ -188,6 +188,15 @@ fn is_writing_a_snapshot(server: &Server) -> bool {
     threads.any(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name == "snapshot\n"))
 }
 
+/// Pauses a writer after a skipped snapshot. On a busy machine, the logs of the three retained snapshots, which no
+/// purge may remove, could otherwise fill a small volume or budget.
+async fn let_snapshots_keep_up(server: &Server) {
+    let is_behind = || server.log().lines().last().is_some_and(|line| line.contains("skipping a snapshot"));
+    for _ in (0..3000).take_while(|&turn| is_behind() && (turn < 20 || is_writing_a_snapshot(server))) {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+}
+
 /// Writes three times the size of the volume, in as many sessions as it takes.
 fn overwrite_the_volume(server: &Server) {
     let mut written = 0;
@@ -196,11 +205,7 @@ fn overwrite_the_volume(server: &Server) {
             create(client, "/before").await;
             while written < 120 && client.set_data("/before", &vec![1; 300_000], -1).await.is_ok() {
                 written += 1;
-                // On a busy machine, the logs of the three retained snapshots could otherwise fill the volume.
-                let is_behind = || server.log().lines().last().is_some_and(|line| line.contains("skipping a snapshot"));
-                for _ in (0..3000).take_while(|&turn| is_behind() && (turn < 20 || is_writing_a_snapshot(server))) {
-                    tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-                }
+                let_snapshots_keep_up(server).await;
             }
         });
     }
@@ -231,7 +236,9 @@ fn a_disk_budget_triggers_autopurge() {
     let server = Server::start(home.path(), "autopurge.purgeInterval=1\nsnapCount=4\ndiskBudgetInMb=2\n");
     server.client(async |client| {
         create(client, "/before").await;
-        while client.set_data("/before", &vec![1; 50_000], -1).await.is_ok() {}
+        while client.set_data("/before", &vec![1; 50_000], -1).await.is_ok() {
+            let_snapshots_keep_up(&server).await;
+        }
     });
     server.wait_for_log("below the limit again");
     let snapshots = Dirs::new(&home.path().join("data"), None).list_snapshots(&RealDisk).unwrap();
