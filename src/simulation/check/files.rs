@@ -380,8 +380,10 @@ impl Check<'_> {
         if found.last_zxid != last && last.counter() != 0 {
             return self.fail(p.n, format_args!("D8: is at {last} in memory and at {} on disk", found.last_zxid));
         }
-        // A start refuses even a fuzzy snapshot, unless that is marked.
-        let is_fuzzy = !files.is_whole_at(last) && matches!(disk::is_incomplete(disk, dirs), Ok(true));
+        // A start refuses even a fuzzy snapshot, unless that is marked. The simulated Java server leaves no marker, and
+        // then nothing tells a fuzzy snapshot from a wrong one.
+        let is_fuzzy =
+            !files.is_whole_at(last) && (files.has_leftovers || matches!(disk::is_incomplete(disk, dirs), Ok(true)));
         if let Some(zxid) = replay.diverged_at().filter(|_| !is_fuzzy && !self.ends_with_wrong_digest(p.n)) {
             return self.fail(p.n, format_args!("D11: would refuse its files for a digest mismatch at {zxid}"));
         }
