@@ -7,7 +7,7 @@ use super::pending::{Pending, Requester, Work};
 use super::role::Role;
 use super::{Output, SharedTree, Step};
 use crate::mutant::{self, Mutant};
-use crate::reactor::{Delivery, Item, Listings, ReadRequest, execute, keeper, put_write_reply};
+use crate::reactor::{CloseReason, Delivery, Item, Listings, ReadRequest, execute, keeper, put_write_reply};
 use crate::state::tree::{Change, Outcome, Tree};
 use crate::wire::jute::Text;
 use crate::wire::proto::keeper::is_write as is_keeper_write;
@@ -167,7 +167,7 @@ impl<S: SharedTree> Step<'_, S> {
             Work::LocalClose(requester) => {
                 let connection = self.member.engine.local_sessions.remove(session);
                 if let Some(other) = connection.filter(|other| *other != requester.connection) {
-                    replies.push(other.reactor, Item::Close { number: other.number });
+                    replies.deliveries[usize::from(other.reactor)].close(other.number, CloseReason::SessionClosed);
                 }
                 (requester, Outcome::Done)
             }
@@ -233,7 +233,9 @@ impl<S: SharedTree> Step<'_, S> {
         // The session may have moved to another connection, or have expired while it was connected.
         let last_connection = if closes { self.member.engine.sessions.remove(session) } else { None };
         if let Some(other) = last_connection.filter(|other| requester.is_none_or(|own| own.connection != *other)) {
-            replies.push(other.reactor, Item::Close { number: other.number });
+            // The leader closes an expired session with the xid 0.
+            let reason = if record.header.cxid == 0 { CloseReason::SessionExpired } else { CloseReason::SessionClosed };
+            replies.deliveries[usize::from(other.reactor)].close(other.number, reason);
         }
         if let Some(requester) = requester {
             let (reactor, number) = (requester.connection.reactor, requester.connection.number);

@@ -20,6 +20,7 @@ use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::extension::{Extension, Field};
 use crate::consensus::zab::{LEADER, LinkId, ServerId, Voters};
 use crate::mutant::{self, Mutant};
+use crate::reactor::CloseReason;
 use crate::state::tree::{Fingerprint, Tree};
 use crate::wire::proto::Zxid;
 use std::collections::BTreeMap;
@@ -293,7 +294,7 @@ impl<S: SharedTree> Step<'_, S> {
         if !mismatch.may_be_foreign {
             self.record_dispute(mismatch.zxid, (!mismatch.is_of_sessions).then_some(leader));
         }
-        self.disconnect_all_clients();
+        self.disconnect_all_clients(CloseReason::DataInDoubt);
         self.end_role_and_pause("this server's data differs from the leader's", times.tick_ms);
         true
     }

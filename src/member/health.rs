@@ -4,6 +4,7 @@
 use super::role::Role;
 use super::{Member, Now, Quorum, SharedTree, Step};
 use crate::consensus::zab::{ServerId, Voters};
+use crate::reactor::CloseReason;
 
 /// Why a member is sick.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -183,7 +184,7 @@ impl<S: SharedTree> Step<'_, S> {
         if !self.member.is_in_epoch() {
             self.member.quorum().vitals.behind_ms = None;
             if is_behind && !is_synchronizing {
-                self.give_up_hold("other members serve, and this one cannot join them");
+                self.give_up_hold(CloseReason::NoLeader, "other members serve, and this one cannot join them");
             }
         } else if self.member.is_withdrawn() {
             let behind_ms = &mut self.member.quorum().vitals.behind_ms;
@@ -195,7 +196,7 @@ impl<S: SharedTree> Step<'_, S> {
         } else if is_behind {
             tracing::warn!(lag_ms, "this member is behind the ensemble; disconnecting its clients until it catches up");
             self.member.quorum().vitals.behind_ms = Some(now_ms);
-            self.disconnect_all_clients();
+            self.disconnect_all_clients(CloseReason::NotServing);
         }
         // While the leader cannot renew its leases, no learner can either. Clients then have no server to ping, so
         // their sessions must not expire.

@@ -10,6 +10,7 @@ use super::sessions::Revalidator;
 use super::{Member, Mode, Output, SharedTree, Step};
 use crate::consensus::extension::{Extension, Field, Heartbeat, LeaderReport, SESSIONS_MAX};
 use crate::consensus::zab::{LEADER, LinkId, Packet};
+use crate::reactor::CloseReason;
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::wire::jute::Encode;
 use crate::wire::proto::Zxid;
@@ -100,7 +101,7 @@ impl<S: SharedTree> Step<'_, S> {
         for (session, connection) in overdue {
             // After a pause, the connection may have pings that will now never be read.
             self.member.engine.table_of(session).touch_no_earlier(session, self.now.ms());
-            self.drop_client(session, connection);
+            self.drop_client(session, connection, CloseReason::LeaseRanOut);
         }
     }
 

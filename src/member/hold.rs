@@ -17,7 +17,7 @@ use super::role::Role;
 use super::{Member, Mode, Output, SharedTree, Step};
 use crate::consensus::zab::Voters;
 use crate::mutant::{self, Mutant};
-use crate::reactor::{Submission, Wanted};
+use crate::reactor::{CloseReason, Submission, Wanted};
 use crate::state::engine::ConnectionKey;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
@@ -56,7 +56,7 @@ impl<S: SharedTree> Step<'_, S> {
         // member.
         let may_hold = member.settings.holds_clients && member.is_in_epoch() && !member.quorum().disk.is_sick();
         let Some(contact_ms) = member.last_contact_ms(self.now.read_until_ms).filter(|_| may_hold) else {
-            return self.disconnect_all_clients();
+            return self.disconnect_all_clients(CloseReason::NoLeader);
         };
         let (mut requests, mut unfinished) = member.pending.take_requests();
         if let Role::Learning(learning) = &mut member.role {
@@ -71,7 +71,9 @@ impl<S: SharedTree> Step<'_, S> {
         );
         // The order of a hash table must not reach the outputs.
         unfinished.sort_unstable();
-        unfinished.into_iter().for_each(|(session, connection)| self.drop_client(session, connection));
+        unfinished
+            .into_iter()
+            .for_each(|(session, connection)| self.drop_client(session, connection, CloseReason::OutcomeUnknown));
         if let Role::Leading(leading) = &mut self.member.role {
             leading.leader.take_waiting_clients().into_iter().for_each(|client| self.refuse_session(client, false));
         }
@@ -94,9 +96,9 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// Closes a connection, and refuses whatever it has still submitted.
-    pub(super) fn drop_client(&mut self, session: SessionId, connection: ConnectionKey) {
+    pub(super) fn drop_client(&mut self, session: SessionId, connection: ConnectionKey, reason: CloseReason) {
         self.member.engine.table_of(session).disown(session, connection);
-        self.disconnect(connection);
+        self.disconnect(connection, reason);
     }
 
     /// The sessions of these clients are at risk, so they must look for another server.
@@ -105,11 +107,11 @@ impl<S: SharedTree> Step<'_, S> {
         while let Some(hold) = &mut self.member.hold {
             let Some((session, connection)) = hold.pop_overdue(now_ms) else {
                 if hold.connections() == 0 {
-                    self.disconnect_all_clients();
+                    self.disconnect_all_clients(CloseReason::NoLeader);
                 }
                 return;
             };
-            self.drop_client(session, connection);
+            self.drop_client(session, connection, CloseReason::NoLeader);
         }
     }
 
@@ -144,7 +146,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
         // A digest mismatch disconnects all clients.
         if self.member.hold.as_mut().is_some_and(|hold| !hold.keep(&pending, deliveries, requests)) {
-            self.give_up_hold("too much has changed meanwhile");
+            self.give_up_hold(CloseReason::SnapshotSync, "too much has changed meanwhile");
         }
     }
 
@@ -152,22 +154,26 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn truncate_held(&mut self, zxid: Zxid) {
         let Some(hold) = &mut self.member.hold else { return };
         match hold.truncate(zxid) {
-            Some(closed) => closed.into_iter().for_each(|connection| self.disconnect(connection)),
-            None => self.give_up_hold("the leader lacks transactions that they may have seen"),
+            Some(closed) => {
+                closed.into_iter().for_each(|connection| self.disconnect(connection, CloseReason::OutcomeUnknown))
+            }
+            None => {
+                self.give_up_hold(CloseReason::DataInDoubt, "the leader lacks transactions that they may have seen")
+            }
         }
     }
 
-    pub(super) fn give_up_hold(&mut self, why: &str) {
+    pub(super) fn give_up_hold(&mut self, reason: CloseReason, why: &str) {
         if let Some(hold) = &self.member.hold {
             tracing::info!(connections = hold.connections(), why, "disconnecting the clients that waited for a leader");
-            self.disconnect_all_clients();
+            self.disconnect_all_clients(reason);
         }
     }
 
     /// This member serves in `epoch`, so everything that it has applied is committed.
     pub(super) fn release_clients(&mut self, epoch: i64) {
         if self.member.mode() == Mode::Leading && !self.member.settings.leader_serves {
-            self.give_up_hold("this server leads, and leaderServes is off");
+            self.give_up_hold(CloseReason::NotServing, "this server leads, and leaderServes is off");
         }
         let (shared, Some(hold)) = (self.shared, self.member.hold.take()) else { return };
         self.review_keeper_offers();
@@ -177,7 +183,7 @@ impl<S: SharedTree> Step<'_, S> {
         shared.write(|_| {
             deliveries.into_iter().for_each(|(reactor, delivery)| shared.deliver(reactor, delivery));
             for (session, connection) in closed {
-                self.drop_client(session, connection);
+                self.drop_client(session, connection, CloseReason::OutcomeUnknown);
                 // End a local session too. The leader does not track it, and so could not reject the writes of the old
                 // connection after the client has reconnected.
                 self.member.engine.local_sessions.remove(session);

@@ -3,6 +3,7 @@
 use super::reconfig::put_configuration;
 use super::role::Stage;
 use super::{Job, Output, SharedTree, Step};
+use crate::reactor::CloseReason;
 use crate::state::tree::Tree;
 use crate::wire::proto::{Zxid, path};
 
@@ -17,7 +18,10 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn receive_snapshot(&mut self, zxid: Zxid) {
         let link = self.member.role.as_learner().link;
         if self.accepts_sync_to(zxid) {
-            self.give_up_hold("a snapshot does not show what became of their requests and watches");
+            self.give_up_hold(
+                CloseReason::SnapshotSync,
+                "a snapshot does not show what became of their requests and watches",
+            );
             self.begin_file_job(Job::ReceiveSnapshot { link, zxid });
         }
     }
@@ -34,7 +38,7 @@ impl<S: SharedTree> Step<'_, S> {
         let learning = self.member.role.as_learner();
         learning.stage = Stage::Syncing;
         let leader = learning.dial.leader;
-        self.give_up_hold("the log cannot be truncated");
+        self.give_up_hold(CloseReason::SnapshotSync, "the log cannot be truncated");
         let quorum = self.member.quorum();
         (quorum.wants_snapshot, quorum.successor) = (true, Some(leader));
         self.end_role(format!("{why}; requesting a SNAP sync instead"));

@@ -4,6 +4,7 @@
 use super::role::Role;
 use super::{Member, SharedTree, Step};
 use crate::consensus::extension::Field;
+use crate::reactor::CloseReason;
 
 impl Member {
     /// Whether the current leader, which may be this member, prepares Keeper's writes.
@@ -32,6 +33,8 @@ impl<S: SharedTree> Step<'_, S> {
                 "closing ClickHouse connections: the new leader does not have keeperExtensions.enabled"
             );
         }
-        revoked.into_iter().for_each(|(session, connection)| self.drop_client(session, connection));
+        revoked
+            .into_iter()
+            .for_each(|(session, connection)| self.drop_client(session, connection, CloseReason::KeeperExtensions));
     }
 }

@@ -5,6 +5,7 @@ use super::{Job, Mode, Output, Port, Process, SharedTree, Status, Step};
 use crate::consensus::zab::{History, Leader};
 use crate::disk::Epochs;
 use crate::mutant::{self, Mutant};
+use crate::reactor::CloseReason;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 
@@ -263,7 +264,7 @@ impl<S: SharedTree> Step<'_, S> {
             assert!(!self.member.is_partial, "an incomplete SNAP sync is never read");
             leaderless.read_only = ReadOnly::On;
             if self.member.hold.is_some() {
-                self.give_up_hold("read-only mode begins");
+                self.give_up_hold(CloseReason::ReadOnly, "read-only mode begins");
                 self.reset_sessions();
             }
             self.member.status.serving_since_ms = self.now.ms();
@@ -274,7 +275,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn leave_read_only(&mut self, read_only: ReadOnly) {
         if read_only == ReadOnly::On {
-            self.disconnect_all_clients();
+            self.disconnect_all_clients(CloseReason::ReadOnly);
             self.reset_sessions();
         }
     }
@@ -283,7 +284,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn restore(&mut self, tree: Box<Tree>) {
         match (self.member.mode(), self.member.process) {
             (Mode::Standalone, Process::Running) => {
-                self.disconnect_all_clients();
+                self.disconnect_all_clients(CloseReason::Restore);
                 self.flush(Next::Restore(tree));
             }
             _ => self.emit(Output::Restored(None)),
@@ -360,7 +361,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn stop(&mut self) {
         if std::mem::replace(&mut self.member.process, Process::Stopped) != Process::Stopped {
-            self.disconnect_all_clients();
+            self.disconnect_all_clients(CloseReason::Shutdown);
             self.enter_stopped();
             self.emit(Output::Listen(None));
             self.publish_status();

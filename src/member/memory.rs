@@ -7,6 +7,7 @@ use super::{Job, Output, Process, SharedTree, Step};
 use crate::consensus::zab::History;
 use crate::lineage::Tracker;
 use crate::mutant::{self, Mutant};
+use crate::reactor::CloseReason;
 use crate::state::tree::{Fingerprint, Tree, Verification};
 use crate::telemetry::metrics::{self, Readings};
 use crate::wire::proto::Zxid;
@@ -72,7 +73,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn leave_if_faulty(&mut self) -> bool {
         let is_faulty = self.has_faulty_tree();
         if is_faulty && !matches!(self.member.role, Role::Flushing(_)) && !self.member.role.has_file_job() {
-            self.disconnect_all_clients();
+            self.disconnect_all_clients(CloseReason::DataInDoubt);
             self.end_role("this server's data in memory is in doubt");
         }
         is_faulty
@@ -85,7 +86,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// The log is flushed and applied.
     pub(super) fn begin_rebuild(&mut self, mut history: History, not_before_ms: i64) {
-        self.give_up_hold("this server's data in memory is in doubt");
+        self.give_up_hold(CloseReason::DataInDoubt, "this server's data in memory is in doubt");
         let (fingerprint, why) = self.shared.read(|tree| (tree.fingerprint(), tree.fault().map(String::from)));
         tracing::error!(why, "the data in memory is in doubt; rebuilding it from the snapshot and the transaction log");
         let mut rebuild = Box::new(Rebuild { fingerprint, tracker: Tracker::default(), not_before_ms });

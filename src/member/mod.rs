@@ -73,7 +73,7 @@ use crate::consensus::membership::Membership;
 use crate::consensus::zab::{History, ServerId};
 use crate::disk::markers::Markers;
 use crate::policy::throttle::ConnectionThrottle;
-use crate::reactor::{Delivery, Item};
+use crate::reactor::{CloseReason, Delivery, Item};
 use crate::state::engine::{ConnectionKey, Engine, Rules};
 use crate::state::tree::Tree;
 use rand::rngs::SmallRng;
@@ -421,15 +421,17 @@ impl<S: SharedTree> Step<'_, S> {
         self.deliver(reactor, Delivery { items: vec![item], bytes: Vec::new() });
     }
 
-    fn disconnect(&mut self, connection: ConnectionKey) {
-        self.notify(connection.reactor, Item::Close { number: connection.number });
+    fn disconnect(&mut self, connection: ConnectionKey, reason: CloseReason) {
+        let mut delivery = Delivery::default();
+        delivery.close(connection.number, reason);
+        self.deliver(connection.reactor, delivery);
     }
 
-    fn disconnect_all_clients(&mut self) {
+    fn disconnect_all_clients(&mut self, reason: CloseReason) {
         self.member.generation += 1;
         self.member.engine.sessions.disown_all();
         self.member.engine.local_sessions.disown_all();
-        (0..self.member.settings.reactors).for_each(|reactor| self.notify(reactor, Item::CloseAll));
+        (0..self.member.settings.reactors).for_each(|reactor| self.deliver(reactor, Delivery::close_all(reason)));
         if self.member.hold.take().is_some() {
             self.shared.pause_reactors(false);
         }

@@ -6,7 +6,7 @@ use super::propose::Batch;
 use super::{Mode, Process, SharedTree, Step};
 use crate::mutant::{self, Mutant};
 use crate::policy::throttle::SessionKind;
-use crate::reactor::{Delivery, Item, Submission, WaitingRead, Wanted, put_write_reply};
+use crate::reactor::{CloseReason, Delivery, Item, Submission, WaitingRead, Wanted, put_write_reply};
 use crate::state::engine::{ConnectionKey, Standing};
 use crate::state::tree::{Outcome, Tree};
 use crate::telemetry::metrics;
@@ -32,11 +32,13 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         match self.member.mode() {
-            _ if self.member.is_withdrawn() => self.refuse_clients(submissions),
-            Mode::Leading if !self.member.settings.leader_serves => self.refuse_clients(submissions),
+            _ if self.member.is_withdrawn() => self.refuse_clients(submissions, CloseReason::NotServing),
+            Mode::Leading if !self.member.settings.leader_serves => {
+                self.refuse_clients(submissions, CloseReason::NotServing)
+            }
             Mode::Looking | Mode::Syncing => {
                 let refused = self.hold_requests(submissions, since_us);
-                self.refuse_clients(refused);
+                self.refuse_clients(refused, CloseReason::NoLeader);
             }
             Mode::Standalone | Mode::Leading => self.prepare_requests(since_us, submissions),
             Mode::ReadOnly => submissions.into_iter().for_each(|submission| self.answer_read_only(submission)),
@@ -53,10 +55,10 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    fn refuse_clients(&mut self, submissions: Vec<Submission>) {
+    fn refuse_clients(&mut self, submissions: Vec<Submission>, reason: CloseReason) {
         let handshakes = submissions.iter().filter(|submission| submission.connects().is_some()).count();
         self.member.metrics.readings.add(metrics::CNXN_CLOSED_WITHOUT_ZK_SERVER_RUNNING, handshakes as i64);
-        submissions.into_iter().for_each(|submission| self.disconnect(submission.connection));
+        submissions.into_iter().for_each(|submission| self.disconnect(submission.connection, reason));
     }
 
     /// Consecutive requests are prepared under one hold of the read lock. A session is resumed between two batches,
@@ -83,12 +85,12 @@ impl<S: SharedTree> Step<'_, S> {
     /// Returns the write that a submission needs, unless it was answered or refused here.
     fn admit(&mut self, Submission { connection, what }: Submission, since_us: i64) -> Option<Write> {
         if !self.passes_throttle(&what) {
-            self.disconnect(connection);
+            self.disconnect(connection, CloseReason::Throttled);
             return None;
         }
         match what {
             Wanted::Write { session, op, .. } if self.is_abandoned(session, connection, op) => {
-                self.disconnect(connection)
+                self.disconnect(connection, CloseReason::SessionMoved)
             }
             // The close of a local session is no transaction, so nothing else would refuse a request that follows it.
             Wanted::Write { session, .. }
@@ -170,7 +172,7 @@ impl<S: SharedTree> Step<'_, S> {
                 if !engine.opens_local_sessions()
                     || self.shared.read(|tree| tree.sessions().contains_key(&session)) =>
             {
-                self.disconnect(connection);
+                self.disconnect(connection, CloseReason::ReadOnly);
             }
             Wanted::Resume { session, password, timeout_ms } if engine.is_local(session) => {
                 self.resume(connection, session, password.as_deref(), timeout_ms);

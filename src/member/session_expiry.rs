@@ -9,6 +9,7 @@ pub(super) use sweep::{LocalExpiry, SessionExpiry};
 use super::propose::Batch;
 use super::role::{Leading, Phase};
 use super::{SharedTree, Step};
+use crate::reactor::CloseReason;
 use crate::telemetry::metrics;
 use crate::wire::proto::OpCode;
 
@@ -45,7 +46,7 @@ impl<S: SharedTree> Step<'_, S> {
         for session in self.member.local_expiry.advance(table, batch_max, self.now) {
             self.member.log_expiry(session);
             if let Some(connection) = self.member.engine.local_sessions.remove(session) {
-                self.disconnect(connection);
+                self.disconnect(connection, CloseReason::SessionExpired);
             }
         }
     }

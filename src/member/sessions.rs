@@ -15,7 +15,7 @@ use super::role::Role;
 use super::{Now, SharedTree, Step};
 use crate::consensus::zab::{Client, LEADER, LinkId, Packet, kind};
 use crate::mutant::{self, Mutant};
-use crate::reactor::Item;
+use crate::reactor::{CloseReason, Item};
 use crate::state::engine::{ConnectionKey, Engine, Rules, SessionTable, Standing};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -105,7 +105,7 @@ impl<S: SharedTree> Step<'_, S> {
     ) {
         // As in Apache ZooKeeper, even before the password is checked.
         if let Some(old) = self.member.engine.table_of(session).connection(session).filter(|old| *old != connection) {
-            self.disconnect(old);
+            self.disconnect(old, CloseReason::SessionMoved);
         }
         let client = (connection.reactor, connection.number);
         if session == 0 || password != Some(&session::password(session)[..]) {
@@ -157,14 +157,18 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Tells a client that its session has `expired`, or disconnects it so that it asks another server.
     pub(super) fn refuse_session(&mut self, (reactor, number): Client, expired: bool) {
-        self.notify(reactor, if expired { Item::SessionRefused { number } } else { Item::Close { number } });
+        if expired {
+            self.notify(reactor, Item::SessionRefused { number });
+        } else {
+            self.disconnect(ConnectionKey { reactor, number }, CloseReason::NoLeader);
+        }
     }
 
     /// Sends a REVALIDATE packet. A client that waits here for the same session is disconnected: either it has given
     /// up and must not get the answer, or it will connect again.
     pub(super) fn request_revalidation(&mut self, session: SessionId, data: Bytes, revalidator: Revalidator) {
         if let Some(old) = self.member.role.as_learner().sessions.begin_revalidation(session, revalidator) {
-            self.disconnect(old);
+            self.disconnect(old, CloseReason::SessionMoved);
         }
         self.send(LEADER, Packet::with(kind::REVALIDATE, Zxid(-1), data).encode());
     }
@@ -183,7 +187,7 @@ impl<S: SharedTree> Step<'_, S> {
             self.announce_move(session, Some(link));
             // A connection that stayed would keep the session alive and go on reading.
             if let Some(old) = self.member.engine.sessions.connection(session) {
-                self.disconnect(old);
+                self.disconnect(old, CloseReason::SessionMoved);
             }
         }
         let is_alive = self.member.engine.sessions.touch(session, timeout_ms, self.now.ms())

@@ -4,7 +4,7 @@
 use super::handshake::hint_of;
 use super::large_replies::LargeReplies;
 use super::slow::SlowRequests;
-use super::{Number, Reactor, Turn};
+use super::{CloseReason, Number, Reactor, Turn};
 use crate::policy::throttle::{LogLimiter, TooManyLargeRequests};
 use crate::telemetry::metrics;
 
@@ -78,7 +78,7 @@ impl Reactor {
             let (length, hint) = (i32::from_be_bytes(*head), hint_of(head));
             tracing::warn!(peer = %connection.remote, length, max, hint, withheld, "closing the connection: the packet length is negative or exceeds {limit}");
         }
-        self.disconnect(number, turn);
+        self.disconnect(number, CloseReason::BadRequest, turn);
     }
 
     /// Closes a connection whose request would exceed `largeRequestMaxBytes`.
@@ -89,6 +89,6 @@ impl Reactor {
         {
             tracing::warn!(peer = %connection.remote, %why, withheld, "closing the connection: outstanding large requests exceed largeRequestMaxBytes");
         }
-        self.disconnect(number, turn);
+        self.disconnect(number, CloseReason::Throttled, turn);
     }
 }

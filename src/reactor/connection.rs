@@ -1,7 +1,6 @@
 //! One client connection, and the table of a reactor's connections. Each part of a connection's state is defined in the
 //! module that maintains it.
 
-use super::Number;
 use super::activity::Activity;
 use super::buffer::Buffer;
 use super::handshake::Handshake;
@@ -13,6 +12,7 @@ use super::oversize::Oversize;
 use super::queue::RequestQueue;
 use super::receipts::Receipts;
 use super::send_queue::SendSlot;
+use super::{CloseReason, Number};
 use crate::security::auth::sasl::Exchange;
 use crate::state::engine::Touch;
 use crate::telemetry::talkers::Tally;
@@ -71,6 +71,8 @@ pub struct Connection {
     pub(super) remote: SocketAddr,
     secure: bool,
     pub(super) state: State,
+    /// See [`Connection::close_reason`].
+    pub(super) close: Option<(CloseReason, Option<SessionId>)>,
     /// The client has closed its socket. The writes that it had sent are still submitted.
     pub(super) is_disconnected: bool,
     pub(super) handshake: Handshake,
@@ -105,6 +107,7 @@ impl Connection {
             remote,
             secure,
             state: State::Fresh,
+            close: None,
             is_disconnected: false,
             handshake: Handshake::default(),
             dialect: Dialect::Stock,

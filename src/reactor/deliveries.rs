@@ -2,11 +2,11 @@
 //! with them (see `queue.rs`), and the results of handshakes. Then resumes the connections that waited for them.
 
 use super::auditing::{OrphanedWrites, split_reply};
-use super::connection::State;
 use super::limits::SMALL_REPLY;
+use super::messages::CloseReasons;
 use super::queue::PendingWrite;
 use super::work::ITERATION_WORK;
-use super::{Delivery, Item, Listings, Number, Reactor, Turn, statistics};
+use super::{CloseReason, Delivery, Item, Listings, Number, Reactor, Turn, statistics};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::proto::{ErrorCode, Zxid};
@@ -47,7 +47,9 @@ impl Reactor {
     }
 
     fn process_delivery(&mut self, tree: &Tree, delivery: Delivery, now_ms: i64, turn: &mut Turn) {
+        let mut reasons = CloseReasons::new(&delivery.bytes);
         for item in delivery.items {
+            reasons.skip_reply(&item);
             match item {
                 Item::Change(change) => self.notify(tree, &change, now_ms, turn),
                 Item::Written { number, bytes, xid, zxid, close } => {
@@ -72,11 +74,11 @@ impl Reactor {
                     // The znode has grown since the read was admitted, and the memory pool for replies has no space for
                     // the difference.
                     if answer.len() > estimate + SMALL_REPLY && self.limits.is_output_overrun() {
-                        self.evict(number, "the replies to its pipelined reads are too large", now_ms, turn);
+                        self.evict(number, CloseReason::RepliesTooLarge, now_ms, turn);
                     }
                 }
                 Item::SessionOpened { number, .. } if self.has_mode_changed(number) => {
-                    self.disconnect(number, turn);
+                    self.disconnect(number, CloseReason::ReadOnly, turn);
                 }
                 Item::SessionOpened { number, session, timeout_ms, touch, behind } => {
                     if self.session_opened(number, session, timeout_ms, touch, behind, now_ms) {
@@ -100,10 +102,15 @@ impl Reactor {
                     }
                 }
                 Item::NotReadOnly { number } => {
-                    self.close_with_error(number, 0, tree.zxid().0, ErrorCode::NOT_READ_ONLY, turn);
+                    self.close_with_error(
+                        number,
+                        (0, tree.zxid().0, ErrorCode::NOT_READ_ONLY),
+                        CloseReason::ReadOnly,
+                        turn,
+                    );
                 }
-                Item::CloseAll => self.close_all(now_ms, turn),
-                Item::Close { number } => self.close_for_core(number, now_ms, turn),
+                Item::CloseAll => self.close_all(reasons.take(), now_ms, turn),
+                Item::Close { number } => self.close_for_core(number, reasons.take(), now_ms, turn),
             }
         }
     }
@@ -151,19 +158,19 @@ impl Reactor {
         }
         if close {
             self.withheld.release(number);
-            connection.state = State::Closing;
+            connection.begin_close(CloseReason::SessionClosed);
             turn.close.push(number);
         } else {
             self.unblocked.push((number, true));
         }
     }
 
-    fn close_all(&mut self, now_ms: i64, turn: &mut Turn) {
+    fn close_all(&mut self, reason: CloseReason, now_ms: i64, turn: &mut Turn) {
         self.mode.next_generation();
         // Changes after `CloseAll` may be uncommitted, because a member that leaves its role applies its whole log.
         // No client may see them, not even in this iteration.
         for number in Vec::from_iter(self.connections.iter().map(|(number, _)| number)) {
-            self.close_for_core(number, now_ms, turn);
+            self.close_for_core(number, reason, now_ms, turn);
         }
         turn.submissions.clear();
         self.unblocked.clear();

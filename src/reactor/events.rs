@@ -3,7 +3,7 @@
 
 use super::buffer::KEEP;
 use super::read::{event, put_event};
-use super::{Number, Reactor, Turn, statistics};
+use super::{CloseReason, Number, Reactor, Turn, statistics};
 use crate::security::auth::Verdicts;
 use crate::state::tree::{Audience, Change, ChangeKind, Tree};
 use crate::telemetry::metrics::{self, Summary};
@@ -137,7 +137,7 @@ impl Reactor {
             self.stats.sent += 1;
             statistics::count_event(&mut self.readings, &mut self.stats, frame, connection.stats.last_response_ms);
             if self.limits.has_too_many_events(connection) {
-                self.evict(*number, "it does not read its watch events", now_ms, turn);
+                self.evict(*number, CloseReason::UnreadEvents, now_ms, turn);
             }
         }
     }

@@ -6,7 +6,7 @@ use super::client_log::Topic;
 use super::connection::{Connection, State};
 use super::keeper::Framing;
 use super::read::end_reply;
-use super::{Number, Reactor, Submission, Turn, Wanted};
+use super::{CloseReason, Number, Reactor, Submission, Turn, Wanted};
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -65,7 +65,7 @@ impl Reactor {
                 if let Some(withheld) = self.log.pass(Topic::BadConnectRequest, now_ms) {
                     tracing::info!(peer = %connection.remote, withheld, "closing the connection: {why}");
                 }
-                return self.disconnect(number, turn);
+                return self.disconnect(number, CloseReason::BadRequest, turn);
             }
         };
         let mut reader = Reader::new(stock_frame.as_deref().unwrap_or(frame), self.settings.field_max);
@@ -73,7 +73,7 @@ impl Reactor {
             if let Some(withheld) = self.log.pass(Topic::BadConnectRequest, now_ms) {
                 tracing::warn!(peer = %connection.remote, withheld, "closing the connection: the first packet is not a ConnectRequest");
             }
-            return self.disconnect(number, turn);
+            return self.disconnect(number, CloseReason::BadRequest, turn);
         };
         // The request of a client older than ZooKeeper 3.4 ends before the readOnly field.
         let wants_read_only = reader.bool();
@@ -83,7 +83,7 @@ impl Reactor {
             if let Some(withheld) = self.log.pass(Topic::ReadOnlyRefused, now_ms) {
                 tracing::info!(peer = %connection.remote, withheld, "closing the connection: this server is in read-only mode, and the client does not allow that");
             }
-            return self.disconnect(number, turn);
+            return self.disconnect(number, CloseReason::ReadOnly, turn);
         }
         if request.last_zxid_seen.max(0) > self.mode.seen_zxid_max(tree.zxid()).0 {
             // Count the rejected request here. An accepted one is counted after it is submitted to the core.
@@ -97,7 +97,7 @@ impl Reactor {
                     "closing the connection: the client has seen a later zxid than this server; it must try another server"
                 );
             }
-            return self.disconnect(number, turn);
+            return self.disconnect(number, CloseReason::ClientAhead, turn);
         }
         // Replies must not have a lower zxid than the client has seen. If that is the start of an epoch, set the floor
         // even if the tree has reached it: it is not a transaction, so a TRUNC sync may lower the tree's zxid before
@@ -165,7 +165,7 @@ impl Connection {
     /// Sends the ConnectResponse that means "session expired", and marks the connection as closing.
     pub(super) fn refuse_session(&mut self) {
         self.put_connect_response(0, 0, [0; PASSWORD_LEN]);
-        self.state = State::Closing;
+        self.begin_close(CloseReason::SessionExpired);
     }
 
     fn put_connect_response(&mut self, timeout_ms: i32, session_id: SessionId, password: [u8; PASSWORD_LEN]) {

@@ -3,7 +3,7 @@
 
 use super::client_log::Topic;
 use super::read::{begin_reply, end_reply};
-use super::{Number, Reactor, Turn};
+use super::{CloseReason, Number, Reactor, Turn};
 use crate::policy::guard::Rate;
 use crate::security::auth::sasl::Step;
 use crate::security::auth::{AuthOutcome, key};
@@ -70,7 +70,9 @@ impl Reactor {
     ) {
         let Some(connection) = self.connections.get(number) else { return };
         let packet = AuthPacket::decode(&mut Reader::new(body, self.settings.field_max));
-        let Ok(AuthPacket { scheme, auth, .. }) = packet else { return self.disconnect(number, turn) };
+        let Ok(AuthPacket { scheme, auth, .. }) = packet else {
+            return self.disconnect(number, CloseReason::BadRequest, turn);
+        };
         let policy = &self.settings.policy;
         let outcome = match scheme.as_deref() {
             Some(key::SCHEME) if self.has_key_scheme => {
@@ -111,7 +113,7 @@ impl Reactor {
                 if let Some(withheld) = self.log.pass(Topic::WrongEnsemble, now_ms) {
                     tracing::warn!(peer = %connection.remote, withheld, "closing the connection: the client expects another ensemble (ensembleAuthName)");
                 }
-                self.disconnect(number, turn);
+                self.disconnect(number, CloseReason::AuthFailed, turn);
             }
         }
     }
@@ -130,14 +132,16 @@ impl Reactor {
         {
             tracing::warn!(peer = %connection.remote, scheme, %why, withheld, "authentication failed");
         }
-        self.close_with_error(number, xid, 0, ErrorCode::AUTH_FAILED, turn);
+        self.close_with_error(number, (xid, 0, ErrorCode::AUTH_FAILED), CloseReason::AuthFailed, turn);
     }
 
     pub(super) fn sasl(&mut self, number: Number, xid: i32, body: &[u8], now_ms: i64, turn: &mut Turn) {
         let Some(connection) = self.connections.get_mut(number) else { return };
         // Apache ZooKeeper throws an exception on a null token, and closes the connection.
         let packet = SaslToken::decode(&mut Reader::new(body, self.settings.field_max));
-        let Ok(SaslToken { token: Some(token) }) = packet else { return self.disconnect(number, turn) };
+        let Ok(SaslToken { token: Some(token) }) = packet else {
+            return self.disconnect(number, CloseReason::BadRequest, turn);
+        };
         // Without a SASL configuration, Apache ZooKeeper replies with a null token and adds no identity.
         let Some(logins) = self.settings.sasl.clone() else { return self.send_token(number, xid, None, turn) };
         match logins.receive(&mut connection.sasl, token, [u64::from(self.id), number]) {
@@ -159,7 +163,7 @@ impl Reactor {
                 }
                 let error = if required { ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH } else { ErrorCode::AUTH_FAILED };
                 self.put_token(number, xid, error, None);
-                self.flush_and_close(number, turn);
+                self.flush_and_close(number, CloseReason::AuthFailed, turn);
             }
         }
     }

@@ -7,7 +7,7 @@ use super::limits::{Limits, TIGHT_INPUT};
 use super::oversize::{Oversize, Verdict};
 use super::set_watches::is_set_watches;
 use super::work::{self, ITERATION_WORK, REQUEST_WORK};
-use super::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, is_submitted, keeper, op_of, statistics};
+use super::{CloseReason, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, is_submitted, keeper, op_of, statistics};
 use crate::policy::throttle::{Entry, RequestThrottle, WaitingRequest, pauses_reading};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -274,7 +274,7 @@ impl Reactor {
                 if body.len() < argument {
                     break;
                 }
-                connection.state = State::Closing;
+                connection.begin_close(CloseReason::FourLetterWord);
                 // Apache ZooKeeper counts a sent packet for every 2 KB of the response. Here it counts as one.
                 self.stats.received += 1;
                 self.stats.sent += 1;
@@ -349,7 +349,7 @@ impl Reactor {
                 (State::Fresh, _) => self.connect(tree, number, frame, now_ms, turn),
                 (_, Entry::Drop) => {
                     self.readings.add(metrics::STALE_REQUESTS_DROPPED, 1);
-                    self.disconnect(number, turn);
+                    self.disconnect(number, CloseReason::Throttled, turn);
                 }
                 (_, entry) => {
                     let refused = (entry == Entry::SubmitThrottled).then_some(ErrorCode::THROTTLED_OP);

@@ -4,7 +4,7 @@
 //! member core renews the leases.
 
 use super::connection::State;
-use super::{Number, Reactor, Turn};
+use super::{CloseReason, Number, Reactor, Turn};
 use std::collections::BTreeSet;
 
 /// The connections whose output waits for a lease.
@@ -49,12 +49,12 @@ impl Reactor {
     }
 
     /// Closes a connection at the core's request. If its session has no lease, the remaining output is dropped.
-    pub(super) fn close_for_core(&mut self, number: Number, now_ms: i64, turn: &mut Turn) {
+    pub(super) fn close_for_core(&mut self, number: Number, reason: CloseReason, now_ms: i64, turn: &mut Turn) {
         if let Some(connection) = self.connections.get_mut(number) {
             if matches!(&connection.state, State::Open { touch, .. } if !touch.is_leased(now_ms)) {
                 self.withheld.connections.insert(number);
             }
-            connection.state = State::Closing;
+            connection.begin_close(reason);
             turn.close.push(number);
         }
     }

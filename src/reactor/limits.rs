@@ -10,7 +10,7 @@ use super::client_log::Topic;
 use super::connection::{Connection, State};
 use super::pool::{Backlog, Pool};
 use super::work::{HEAVY_MS, HEAVY_WORK};
-use super::{Buffer, Number, Reactor, Turn};
+use super::{Buffer, CloseReason, Number, Reactor, Turn};
 use super::{EVENTS_MAX, EVENTS_OF_ALL_MAX, INPUT_MAX, INPUT_OF_ALL_MAX, LANE_BYTES_MAX, OUTPUT_SOFT_MAX};
 use crate::policy::guard::Shortage;
 
@@ -413,10 +413,10 @@ impl Reactor {
                 pool.has_waiting() && connection.usage.held[resource as usize] > pool.allowance
             };
             let reason = match () {
-                () if blocks(Resource::Output) => Some("it does not read its replies"),
-                () if blocks(Resource::Input) => Some("it does not complete a large request"),
+                () if blocks(Resource::Output) => Some(CloseReason::UnreadReplies),
+                () if blocks(Resource::Input) => Some(CloseReason::IncompleteRequest),
                 () if connection.usage.read_ahead > 0 && limits.is_read_ahead_full() => {
-                    Some("it sends requests without reading its replies")
+                    Some(CloseReason::UnreadReplies)
                 }
                 () => None,
             };
@@ -453,12 +453,12 @@ impl Reactor {
             && let Some(largest) = self.watches.largest()
             && (self.watches.bytes() > of_all || self.watches.bytes_of(largest) > of_one)
         {
-            self.evict(largest, "its watches take too much memory", now_ms, turn);
+            self.evict(largest, CloseReason::TooManyWatches, now_ms, turn);
         }
     }
 
     /// Closes a connection and frees what it holds at once. Its session stays, so the client can reconnect.
-    pub(super) fn evict(&mut self, number: Number, reason: &str, now_ms: i64, turn: &mut Turn) {
+    pub(super) fn evict(&mut self, number: Number, reason: CloseReason, now_ms: i64, turn: &mut Turn) {
         let watch_bytes = self.watches.bytes_of(number);
         self.watches.close(number);
         let Some(connection) = self.connections.get_mut(number) else { return };
@@ -470,11 +470,12 @@ impl Reactor {
                 request_bytes = connection.input.len() + connection.queue.read_bytes(),
                 watch_bytes,
                 withheld,
-                "closing a client connection to free memory: {reason}"
+                "closing a client connection to free memory: {}",
+                reason.text()
             );
         }
         self.limits.release(connection);
-        self.flush_and_close(number, turn);
+        self.flush_and_close(number, reason, turn);
     }
 
     /// Reports changes of the watches, if there were any: the hashes of the paths that got their first data watcher

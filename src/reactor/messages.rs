@@ -4,7 +4,7 @@
 use super::limits::{POOL_BYTES, SMALL_REPLY};
 use super::listing::Listings;
 use super::read::{Progress, ReadLimits, execute_within};
-use super::{Number, ReadRequest, WaitingRead, WatchAction};
+use super::{CloseReason, Number, ReadRequest, WaitingRead, WatchAction};
 use crate::security::auth::Policy;
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::state::tree::{Change, Tree};
@@ -63,7 +63,7 @@ pub enum Wanted {
 pub struct Delivery {
     /// The results, in the order in which the transactions were applied.
     pub items: Vec<Item>,
-    /// Reply frames that the items point into.
+    /// Reply frames that the items point into, and one byte with the reason of each close, in the order of the items.
     pub bytes: Vec<u8>,
 }
 
@@ -116,7 +116,8 @@ impl Delivery {
         // Carried reads rarely list many children, so they need no lasting cache.
         let listings = &mut Listings::default();
         if execute_within(tree, policy, request, limits, listings, &mut self.bytes, &mut actions).0 != Progress::Done {
-            self.items.push(Item::Close { number });
+            self.bytes.truncate(start);
+            self.close(number, CloseReason::RepliesTooLarge);
             return false;
         }
         let (bytes, uses_watches) = (start..self.bytes.len(), !actions.is_empty());
@@ -136,8 +137,49 @@ impl Delivery {
     /// carried. A client may reuse xids after it reconnects, so the error may belong to a request of an earlier
     /// connection. In that case, those reads ran too early.
     pub fn moved(&mut self, number: Number) {
-        while self.items.pop_if(|item| matches!(item, Item::Read { number: of, .. } if *of == number)).is_some() {}
+        let is_carried = |item: &mut Item| matches!(item, Item::Read { number: of, .. } if *of == number);
+        while let Some(Item::Read { bytes, .. }) = self.items.pop_if(is_carried) {
+            self.bytes.truncate(bytes.start);
+        }
+        self.close(number, CloseReason::SessionMoved);
+    }
+
+    /// Appends the close of one connection.
+    pub(crate) fn close(&mut self, number: Number, reason: CloseReason) {
         self.items.push(Item::Close { number });
+        self.bytes.push(reason as u8);
+    }
+
+    /// A delivery that closes all connections.
+    pub(crate) fn close_all(reason: CloseReason) -> Delivery {
+        Delivery { items: vec![Item::CloseAll], bytes: vec![reason as u8] }
+    }
+}
+
+/// Reads the reasons of a delivery's closes. They are in [`Delivery::bytes`] because a new field or variant would break
+/// the programs that use [`Item`].
+pub(super) struct CloseReasons<'a> {
+    bytes: &'a [u8],
+    position: usize,
+}
+
+impl<'a> CloseReasons<'a> {
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
+        CloseReasons { bytes, position: 0 }
+    }
+
+    /// To be called for each item, in order.
+    pub(super) fn skip_reply(&mut self, item: &Item) {
+        if let Item::Written { bytes, .. } | Item::Read { bytes, .. } = item {
+            self.position = bytes.end;
+        }
+    }
+
+    /// The reason of the current item, which is a close. A delivery from outside this crate has none.
+    pub(super) fn take(&mut self) -> CloseReason {
+        let reason = self.bytes.get(self.position).and_then(|index| CloseReason::ALL.get(usize::from(*index)));
+        self.position += 1;
+        reason.copied().unwrap_or(CloseReason::NotServing)
     }
 }
 
@@ -226,4 +268,31 @@ pub struct Turn {
     pub words: Vec<(Number, [u8; 4], Vec<u8>)>,
     /// Events for the audit log, in order.
     pub audited: Vec<audit::Event>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_close_keeps_its_reason_between_replies() {
+        let mut delivery = Delivery::default();
+        delivery.close(1, CloseReason::SessionExpired);
+        delivery.written(2, &[0; 20], 1, Zxid(1), false);
+        delivery.close(3, CloseReason::Shed);
+
+        let bytes = delivery.bytes.len()..delivery.bytes.len() + 20;
+        delivery.bytes.resize(bytes.end, 0);
+        let (op, zxid) = (OpCode::EXISTS, Zxid(1));
+        delivery.items.push(Item::Read { number: 4, bytes, op, xid: 1, zxid, since_ms: 0, actions: Vec::new() });
+        delivery.moved(4);
+
+        let mut reasons = CloseReasons::new(&delivery.bytes);
+        let mut found = Vec::new();
+        for item in &delivery.items {
+            reasons.skip_reply(item);
+            found.extend(matches!(item, Item::Close { .. }).then(|| reasons.take()));
+        }
+        assert_eq!(found, [CloseReason::SessionExpired, CloseReason::Shed, CloseReason::SessionMoved]);
+    }
 }

@@ -16,6 +16,7 @@ mod auditing;
 mod buffer;
 mod catch_up;
 mod client_log;
+mod close_reason;
 mod closing;
 mod connection;
 mod deliveries;
@@ -65,6 +66,7 @@ pub use watches::{Number, WatchKind, WatcherType, Watches};
 #[cfg(test)]
 pub(crate) use activity::STALL_MS;
 pub(crate) use catch_up::CatchUps;
+pub(crate) use close_reason::CloseReason;
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, WRITE_WORK_MAX};
 pub(crate) use linearizable::Linearizable;

@@ -9,7 +9,7 @@ use super::limits::SMALL_REPLY;
 use super::local_reads::LocalRead;
 use super::queue::PendingWrite;
 use super::work::{self, HEAVY_WORK};
-use super::{HEADER, Number, Reactor, Submission, Turn, Wanted, is_submitted};
+use super::{CloseReason, HEADER, Number, Reactor, Submission, Turn, Wanted, is_submitted};
 use crate::state::tree::Tree;
 use crate::telemetry::talkers::path_of;
 use crate::telemetry::{audit, metrics};
@@ -29,7 +29,7 @@ impl Reactor {
                 let session = format_args!("0x{session:x}");
                 tracing::warn!(peer = %connection.remote, session, withheld, "closing the connection: the packet is too short for a request header");
             }
-            return self.disconnect(number, turn);
+            return self.disconnect(number, CloseReason::BadRequest, turn);
         };
         if touch.is_closing() {
             // Apache ZooKeeper also drops the requests of a closing session without a reply.
@@ -47,11 +47,21 @@ impl Reactor {
             _ => {}
         }
         if !self.settings.policy.admits(connection.principal.ids()) {
-            return self.close_with_error(number, header.xid, 0, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH, turn);
+            return self.close_with_error(
+                number,
+                (header.xid, 0, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH),
+                CloseReason::AuthFailed,
+                turn,
+            );
         }
         let xid = if op == OpCode::PING { -2 } else { header.xid };
         if connection.dialect.lacks(op) {
-            return self.close_with_error(number, xid, -1, ErrorCode::UNIMPLEMENTED, turn);
+            return self.close_with_error(
+                number,
+                (xid, -1, ErrorCode::UNIMPLEMENTED),
+                CloseReason::UnknownOperation,
+                turn,
+            );
         }
         let syncs = self.linearizable.covers(op, body);
         let violates_read_only =
@@ -66,7 +76,9 @@ impl Reactor {
         };
         let Some(connection) = self.connections.get_mut(number) else { return };
         match (op.class(), refusal) {
-            (None, _) => self.close_with_error(number, xid, -1, ErrorCode::UNIMPLEMENTED, turn),
+            (None, _) => {
+                self.close_with_error(number, (xid, -1, ErrorCode::UNIMPLEMENTED), CloseReason::UnknownOperation, turn)
+            }
             (Some(_), refused @ Some(_)) => {
                 connection.enqueue_read(tree, xid, op, &[], refused, now_ms);
                 self.talkers.request_received(op, body, frame.len());

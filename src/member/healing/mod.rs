@@ -26,6 +26,7 @@ use crate::disk::markers::{Markers, MemberState, Phase};
 use crate::disk::{EpochFile, Epochs};
 use crate::lineage::Lineage;
 use crate::mutant::{self, Mutant};
+use crate::reactor::CloseReason;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use std::collections::BTreeSet;
@@ -311,7 +312,7 @@ impl<S: SharedTree> Step<'_, S> {
         if !matches!(self.healing().guard, Some(Guard::ForeignHistory { .. })) {
             self.set_guard(Guard::Damaged(why));
         }
-        self.give_up_hold("this server's files are damaged");
+        self.give_up_hold(CloseReason::DataInDoubt, "this server's files are damaged");
         self.end_role("this server's files are damaged");
     }
 }

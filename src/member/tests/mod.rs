@@ -10,6 +10,7 @@ mod backlog;
 mod batching;
 mod catch_up;
 mod client_trouble;
+mod close_reasons;
 mod connecting;
 mod divergence;
 mod expiry;

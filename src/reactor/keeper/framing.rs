@@ -4,7 +4,7 @@
 
 use crate::reactor::client_log::Topic;
 use crate::reactor::statistics::frames;
-use crate::reactor::{Buffer, Number, Reactor, Turn};
+use crate::reactor::{Buffer, CloseReason, Number, Reactor, Turn};
 use crate::wire::jute::{DecodeError, Encode, Reader, put_length};
 use crate::wire::proto::OpCode;
 use std::collections::VecDeque;
@@ -197,7 +197,7 @@ impl Reactor {
             if let Some(withheld) = self.log.pass(Topic::BadLength, now_ms) {
                 tracing::warn!(peer = %connection.remote, withheld, "closing the connection: a request has an invalid length or trace context");
             }
-            self.disconnect(number, turn);
+            self.disconnect(number, CloseReason::BadRequest, turn);
         }
     }
 }

@@ -5,6 +5,7 @@ use super::client_port::{ClientPort, Listeners};
 use super::over_limit;
 use super::reactor_thread::ReactorShared;
 use crate::config::Config;
+use crate::reactor::CloseReason;
 use crate::security::tls::{Flaw, HANDSHAKE, Rules, Settings, check_peer, explain};
 use crate::server::ServerError;
 use crate::server::driver::Arrival;
@@ -125,8 +126,9 @@ impl HandshakeThread {
                 Ok(())
             }));
             while let Some((socket, peer, permit)) = self.incoming.recv().await {
-                if let Ok(socket) = socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
-                    tokio::spawn(shared.clone().detect_tls(socket, peer, permit));
+                match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
+                    Ok(socket) => drop(tokio::spawn(shared.clone().detect_tls(socket, peer, permit))),
+                    Err(error) => shared.reactors.socket_failed(peer, &error),
                 }
             }
             // Without port unification the channel closes, but the tasks of the secure port must keep running.
@@ -167,18 +169,20 @@ impl Shared {
             Ok(Ok(1)) if first[0] == HANDSHAKE => self.secure(socket, peer, permit).await,
             Ok(Ok(1)) => self.hand_over(socket, peer, permit, None),
             _ if permit.is_spare() => self.reactors.reject(&socket, peer),
-            _ => {}
+            Err(_) => self.reactors.report_close(CloseReason::IdleTimeout, peer),
+            Ok(_) => {}
         }
     }
 
     async fn secure(self: Arc<Self>, socket: TcpStream, peer: SocketAddr, permit: Admitted) {
         let count = |metric| self.reactors.driver.count(metric);
         if self.early_drop && !self.reactors.driver.serves_clients() {
-            return;
+            return self.reactors.report_close(CloseReason::NotServing, peer);
         }
         let handshakes = &self.reactors.driver.handshakes;
         if handshakes.fetch_add(1, Ordering::Relaxed) >= self.handshakes_max {
             handshakes.fetch_sub(1, Ordering::Relaxed);
+            self.reactors.report_close(CloseReason::TooManyConnections, peer);
             return count(metrics::TLS_HANDSHAKE_EXCEEDED);
         }
         let tls_session = tokio::time::timeout(handshake_timeout(&permit), self.handshake(&socket, peer.ip())).await;
@@ -192,6 +196,7 @@ impl Shared {
         // A TCP health check connects and closes, which is not worth a warning.
         if error.kind() != io::ErrorKind::UnexpectedEof {
             tracing::warn!(%peer, why = %error, "closing the connection: the TLS handshake failed");
+            self.reactors.report_close(CloseReason::TlsFailed, peer);
         }
         self.reactors.driver.auth_failed.fetch_add(1, Ordering::Relaxed);
         count(metrics::UNSUCCESSFUL_HANDSHAKE);
@@ -216,7 +221,7 @@ impl Shared {
     fn hand_over(&self, socket: TcpStream, peer: SocketAddr, permit: Admitted, tls_session: Option<TlsSession>) {
         match socket.into_std() {
             Ok(socket) => self.reactors.dispatch(Arrival { socket, peer, permit, tls_session }),
-            Err(error) => tracing::warn!(%peer, %error, "closing the connection: cannot register the socket"),
+            Err(error) => self.reactors.socket_failed(peer, &error),
         }
     }
 }

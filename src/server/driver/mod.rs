@@ -6,6 +6,7 @@
 //!
 //! The driver makes no protocol decision. It must not depend on `admin` or `clients`, nor on Zab or the election.
 
+mod closes;
 mod feeder;
 mod health;
 mod jobs;
@@ -58,6 +59,7 @@ pub(super) struct Driver {
     pub clock: Clock,
     pub stall: Stall,
     pub audit: Option<Arc<AuditLog>>,
+    pub closes: closes::Closes,
     /// TLS handshakes in progress.
     pub handshakes: AtomicUsize,
     /// TLS handshakes that have failed since clients began to be served.
@@ -148,6 +150,7 @@ impl Driver {
             clock,
             stall: Stall::default(),
             audit,
+            closes: Default::default(),
             handshakes: AtomicUsize::new(0),
             auth_failed: AtomicI64::new(0),
             published: Published::default(),
@@ -293,8 +296,9 @@ impl Driver {
         self.lock().member.readings().add(counter, 1);
     }
 
-    /// Adds the metrics of the core and of the log's queue.
+    /// Adds the metrics of the core, of the log's queue and of closed connections.
     pub fn readings_into(&self, readings: &mut Readings) {
+        self.closes.readings_into(readings);
         let mut state = self.lock();
         state.member.readings_into(self.now(), self.tree.read(Tree::zxid), readings);
         readings.set_own(metrics::QUEUE_LENGTH, "log", state.log.entries.len() as f64);

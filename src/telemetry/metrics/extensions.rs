@@ -78,6 +78,7 @@ own! {
     MEMORY_CHECK_PASSES_TOTAL = "oxkeeper_memory_check_passes_total", Counter, "", "Completed checks of the data in memory against its checksums";
     MEMORY_CHECK_HOLD_SECONDS = "oxkeeper_memory_check_hold_seconds", Gauge, "", "Longest hold of the tree's lock in the last completed memory check";
     QUORUM_CHECKSUM_ERRORS_TOTAL = "oxkeeper_quorum_checksum_errors_total", Counter, "", "Quorum connections that were closed for a wrong checksum";
+    CONNECTIONS_CLOSED_TOTAL = "oxkeeper_connections_closed_total", Counter, "reason", "Client connections that the server has closed";
 }
 
 impl Own {

@@ -3,7 +3,7 @@
 
 use super::Running;
 use super::commands::document;
-use crate::reactor::{Delivery, Item};
+use crate::reactor::{CloseReason, Delivery};
 use crate::telemetry::admin::json;
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -31,9 +31,10 @@ pub(super) async fn run(running: &Running, body: Body) -> Response {
             .query(Box::new(move |reactor| drop(to.send(reactor.connections().map(|(number, _)| number).collect()))));
         let numbers = timeout(TIMEOUT, from).await.ok().and_then(Result::ok).unwrap_or_default();
         let chosen = numbers.into_iter().filter(|_| rand::random_ratio(percentage, 100));
-        let items: Vec<_> = chosen.map(|number| Item::Close { number }).collect();
-        shed += items.len();
-        mailbox.deliver(Delivery { items, bytes: Vec::new() });
+        let mut delivery = Delivery::default();
+        chosen.for_each(|number| delivery.close(number, CloseReason::Shed));
+        shed += delivery.items.len();
+        mailbox.deliver(delivery);
         mailbox.wake();
     }
     tracing::info!(connections = shed, percentage, "closed client connections for the admin command shed_connections");

@@ -10,7 +10,7 @@ use super::secure_port::SecurePort;
 use crate::member::Input;
 use crate::os::platform::{self, Memory};
 use crate::policy::throttle::LogLimiter;
-use crate::reactor::{ITERATION_WORK, Linearizable, Number, Reactor, Settings};
+use crate::reactor::{CloseReason, ITERATION_WORK, Linearizable, Number, Reactor, Settings};
 use crate::security::auth::Policy;
 use crate::server::admin::command_runner::{CommandRunner, Viewer};
 use crate::server::driver::Arrival;
@@ -128,7 +128,21 @@ impl ReactorShared {
             }
         }
         self.driver.count(metrics::CONNECTION_REJECTED);
+        self.report_close(CloseReason::TooManyConnections, peer);
         let _ = socket2::SockRef::from(socket).set_linger(Some(Duration::ZERO));
+    }
+
+    /// Logs and counts the close of a connection that has not reached a reactor.
+    pub fn report_close(&self, reason: CloseReason, peer: SocketAddr) {
+        self.driver.closes.record(reason, peer, None, self.driver.clock.now_ms());
+    }
+
+    /// Reports a connection whose socket cannot be moved to another thread.
+    pub fn socket_failed(&self, peer: SocketAddr, error: &io::Error) {
+        if let Some(withheld) = self.may_log(&self.log_limits.failed) {
+            tracing::warn!(%peer, %error, withheld, "closing the connection: cannot register its socket");
+        }
+        self.report_close(CloseReason::SocketError, peer);
     }
 
     /// Logs a failed accept and pauses. The usual cause is a lack of file descriptors.
@@ -306,7 +320,7 @@ impl EventLoop {
                 match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
                     Ok(stream) => drop(spawn_local(self.clone().serve(stream, peer, permit, tls_session))),
                     Err(error) => {
-                        tracing::warn!(%peer, %error, "closing the connection: cannot register its socket");
+                        self.shared.socket_failed(peer, &error);
                         mailbox.connections.fetch_sub(1, Ordering::Relaxed);
                     }
                 }
@@ -354,9 +368,7 @@ impl EventLoop {
                 (Ok(socket), None) => {
                     shared.driver.mailboxes[least].arrive(Arrival { socket, peer, permit, tls_session: None });
                 }
-                (Err(error), _) => {
-                    tracing::warn!(%peer, %error, "closing the connection: cannot hand its socket to a reactor")
-                }
+                (Err(error), _) => shared.socket_failed(peer, &error),
             }
         }
     }
@@ -386,7 +398,7 @@ impl EventLoop {
             reactor.readings.turn(now_ms);
             reactor.readings.add(metrics::SESSIONLESS_CONNECTIONS_EXPIRED, silent.len() as i64);
             for number in silent.drain(..) {
-                tracing::debug!(number, "closing the connection: idle timeout");
+                sockets.reactor.note_close(number, CloseReason::IdleTimeout);
                 sockets.close(number);
             }
             sockets.enforce_limits(now_ms);
@@ -461,6 +473,7 @@ impl EventLoop {
         self.exchange(number).await;
         self.process_remaining(number).await;
         self.run(|sockets| {
+            sockets.report_close(number);
             let stream = sockets.remove(number);
             // Release the permit first: the client may reconnect as soon as it sees the close.
             drop(permit);

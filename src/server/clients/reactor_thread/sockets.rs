@@ -342,6 +342,15 @@ impl Sockets {
         Leftover::More
     }
 
+    /// Logs and counts the close of a connection, unless the client has closed it.
+    pub fn report_close(&self, number: Number) {
+        if let Some(connection) = self.reactor.connection(number)
+            && let Some((reason, session)) = connection.close_reason()
+        {
+            self.driver.closes.record(reason, connection.remote(), session, self.driver.clock.now_ms());
+        }
+    }
+
     /// Removes a connection's socket and returns it.
     pub fn remove(&mut self, number: Number) -> Option<TcpStream> {
         let Slot { stream, mut tls_session, .. } = self.slots.remove(&number)?;
