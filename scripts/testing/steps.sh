@@ -8,7 +8,7 @@ STEP="$1" CHOSEN=("${@:2}")
 has cargo || PATH="$HOME/.cargo/bin:$PATH"
 export CARGO_TERM_COLOR=never
 
-RELEASES=(cda12de9b3710144320af766fce68fbc9b75ba2c 23a69412ec7e4b58d88e243b31f8abc5fd1652f5)
+RELEASES=(cda12de9b3710144320af766fce68fbc9b75ba2c 23a69412ec7e4b58d88e243b31f8abc5fd1652f5 c169e5d030e7d48f176030833fdad4a07577913d)
 # All steps use one profile, so each dependency is compiled once. With dev, the server checks overflows and debug assertions.
 PROFILE="${OXKEEPER_TEST_PROFILE:-dev}"
 BUILD=(--locked --profile "$PROFILE" --features "${OXKEEPER_TEST_FEATURES:-}")
@@ -147,7 +147,10 @@ step_campaigns() {
 }
 step_faults() { scripts/campaign faults --minutes 4 --linearizable-reads; }
 step_partial-failures() { compat-tests/stress/partial/run.sh kafka curator; }
-step_upgrade() { compat-tests/stress/partial/run.sh rolling-upgrade; }
+step_upgrade() {
+    local release
+    for release in "${RELEASES[@]:1}"; do RELEASE="${release:0:7}" compat-tests/stress/partial/run.sh rolling-upgrade || return 1; done
+}
 step_saturation() { compat-tests/stress/partial/run.sh saturation; }
 
 # ---- the release -------------------------------------------------------------------------------

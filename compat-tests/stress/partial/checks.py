@@ -6,7 +6,7 @@
 The arguments and the last line are those of ensemble/scenario.py. run.sh runs several scenarios at a time.
 
   FAILURE_SECONDS     the time of each failure (default 30; 60 for slow-link)
-  RELEASE_PROGRAM     release 23a6941, for rolling-upgrade (default: built from git)
+  RELEASE_PROGRAM     a release, for rolling-upgrade (default: the commit RELEASE or 23a6941, built from git)
   SATURATION_MINUTES  the time of the saturating load (default 20)
   COMPILER            a shell command that is repeated beside that load (default: a clean build of this package; empty: none)
 """

@@ -3,7 +3,7 @@
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 set -eo pipefail
-RELEASE=23a6941
+RELEASE="${RELEASE:-23a6941}"
 here="$COMPAT/stress/partial"
 exec 7>"$CACHE/partial-$1.lock"
 flock 7

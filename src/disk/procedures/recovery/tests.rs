@@ -465,9 +465,13 @@ fn a_standalone_run_is_recorded_on_a_member_that_has_only_its_leaders_lineage() 
 
 /// A member on a directory that release 23a6941 has written.
 fn released(name: &str) -> Server {
+    released_by("23a6941", name)
+}
+
+fn released_by(release: &str, name: &str) -> Server {
     let server = configured(&SimDisk::new(0), true, "/data");
-    let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/compat-tests/release/released/23a6941");
-    for file in PathBuf::from(stored).join(name).read_dir().unwrap().map(Result::unwrap) {
+    let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/compat-tests/release/released");
+    for file in PathBuf::from(stored).join(release).join(name).read_dir().unwrap().map(Result::unwrap) {
         server.disk.install(&server.dirs.snapshots.join(file.file_name()), std::fs::read(file.path()).unwrap());
     }
     server
@@ -487,6 +491,22 @@ fn the_markers_of_version_1_are_imported() {
     assert_eq!(imported("recovered", Start::Whole(4)).0.phase, Phase::Chosen { rolls_back: false });
     assert_eq!(imported("rejoining", Start::Incomplete(0)).0.phase, Phase::Rejoining);
     assert_eq!(imported("standalone-run", Start::Whole(6)).0.standalone_after, Some(committed));
+}
+
+#[test]
+fn the_state_records_of_release_1_0_0_open() {
+    let opened = |name, expected| {
+        let server = released_by("c169e5d", name);
+        assert_starts(&server, &expected);
+        server.markers().state.unwrap()
+    };
+    let committed = Zxid::new(1, 4).0;
+
+    assert_eq!(opened("member", Start::Whole(4)).never_seen, [3]);
+    assert_eq!(opened("live-copy", Start::Incomplete(2)).acknowledged, committed);
+    assert_eq!(opened("recovered", Start::Whole(4)).phase, Phase::Chosen { rolls_back: false });
+    assert_eq!(opened("rejoining", Start::Incomplete(0)).phase, Phase::Rejoining);
+    assert_eq!(opened("standalone-run", Start::Whole(6)).standalone_after, Some(committed));
 }
 
 #[test]
