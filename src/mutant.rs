@@ -94,6 +94,7 @@ mutants! {
     LineageIgnored = "a member does not compare its lineage with those of its peers",
     ProgressIgnored = "a member counts although a peer knows that it has acknowledged more than it has",
     IncompleteVoterCounts = "a member whose files are an incomplete copy counts like an intact one",
+    SnapshotAfterElection = "a replaced leader with uncommitted proposals gets a snapshot in place of a TRUNC",
 }
 
 #[cfg(any(test, feature = "simulation"))]

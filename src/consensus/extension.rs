@@ -74,6 +74,8 @@ pub enum Field {
     KeeperWrites,
     /// In an announcement: the sender accepts an ACK or a COMMIT that stands for several transactions.
     Cumulative,
+    /// In a learner's announcement: it holds client connections, which a SNAP sync would close.
+    HoldsClients,
 }
 
 /// The periodic message from a serving learner to the leader.
@@ -133,6 +135,7 @@ impl Field {
             Field::Receipts(pairs) => (10, pairs.iter().flat_map(|(session, zxid)| [*session, zxid.0]).collect()),
             Field::KeeperWrites => (30, Vec::new()),
             Field::Cumulative => (31, Vec::new()),
+            Field::HoldsClients => (32, Vec::new()),
         }
     }
 
@@ -166,6 +169,7 @@ impl Field {
             (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (30, _) => Field::KeeperWrites,
             (31, _) => Field::Cumulative,
+            (32, _) => Field::HoldsClients,
             (20, &[zxid, znodes, acls, sessions, ..]) => {
                 Field::Fingerprint(Zxid(zxid), [znodes, acls, sessions].map(|sum| sum as u32))
             }
@@ -282,6 +286,7 @@ mod tests {
             Field::Departed,
             Field::Fingerprint(Zxid(1), [2, 3, u32::MAX]),
             Field::Dispute(2),
+            Field::HoldsClients,
             Field::Cumulative,
             Field::Claims(vec![1, -2]),
             Field::Releases(vec![]),

@@ -264,6 +264,16 @@ impl Lineage {
         }
     }
 
+    /// The zxid to which `other` must be truncated to become a prefix of this history. `None` without proof that both
+    /// have the same transactions up to there, and that a later epoch of this history has left out all the rest.
+    pub fn truncation_point(&self, other: &Lineage) -> Option<Zxid> {
+        let newest = other.entries.iter().rfind(|entry| entry.has_transactions())?;
+        let shared = self.entries.iter().find(|mine| mine.start.counter() == 0 && mine.skips(newest))?.after;
+
+        let has_shared = other.entries.iter().any(|theirs| theirs.covers(shared));
+        (has_shared && self.relation_to(&other.up_to(shared)) == Relation::Contains).then_some(shared)
+    }
+
     /// Whether the two histories have the same epoch with different first transactions. Unlike a fork, that never results
     /// from uncommitted transactions.
     pub fn has_rival_epoch(&self, other: &Lineage) -> bool {

@@ -89,7 +89,8 @@ impl<S: SharedTree> Step<'_, S> {
                 _ => self.member.role.learners().is_some_and(|learners| learners.has_extension(link)),
             };
             let cumulative = self.member.settings.is_cumulative.then_some(Field::Cumulative);
-            let fields = self.member.keeper_announcement().into_iter().chain(cumulative);
+            let holds_clients = (link == LEADER && self.member.hold.is_some()).then_some(Field::HoldsClients);
+            let fields = self.member.keeper_announcement().into_iter().chain(cumulative).chain(holds_clients);
             is_wanted.then(|| extension::Extension(fields.collect()))
         })
     }
@@ -172,7 +173,10 @@ impl<S: SharedTree> Step<'_, S> {
                 learning.has_keeper_writes = announced.0.contains(&extension::Field::KeeperWrites);
             }
             Role::Learning(learning) if !learning.has_extension => {}
-            role => role.learners().into_iter().for_each(|learners| learners.set_extension(link)),
+            role => {
+                let holds_clients = announced.0.contains(&Field::HoldsClients);
+                role.learners().into_iter().for_each(|learners| learners.set_extension(link, holds_clients));
+            }
         }
         if self.member.settings.is_cumulative && announced.0.contains(&Field::Cumulative) {
             match &mut self.member.role {

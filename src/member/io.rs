@@ -171,8 +171,9 @@ pub enum Transfer {
     /// Nothing more: answered when the queued packets are written, which limits the memory that a DIFF takes.
     Queued,
     /// The transactions after `from` and up to `to` from the log files, preceded by the encoded packet `head`. With a
-    /// `head`, the driver first checks that the files hold all of them within `snapshotSizeFactor`.
-    Log { member: ServerId, head: Option<Bytes>, from: Zxid, to: Zxid },
+    /// `head`, the driver first checks that the files hold all of them, within `snapshotSizeFactor` unless the
+    /// transfer `is_unlimited`.
+    Log { member: ServerId, head: Option<Bytes>, from: Zxid, to: Zxid, is_unlimited: bool },
     /// A fuzzy snapshot of the tree.
     Snapshot,
 }

@@ -18,9 +18,17 @@ const RETRY_MS: i64 = 20;
 /// The connections of the servers that learn from this one.
 #[derive(Default)]
 pub(super) struct LearnerLinks {
-    /// The open links. The value is true if the link uses the peer extension.
-    open: BTreeMap<LinkId, bool>,
+    open: BTreeMap<LinkId, Introduction>,
     syncs: BTreeMap<LinkId, Sync>,
+}
+
+/// What a learner's handshake has shown.
+#[derive(Debug, Clone, Copy, Default)]
+struct Introduction {
+    has_extension: bool,
+    holds_clients: bool,
+    /// Its transactions after this zxid were never committed.
+    truncation: Option<Zxid>,
 }
 
 struct Sync {
@@ -49,19 +57,30 @@ enum Kind {
 
 impl LearnerLinks {
     pub fn insert(&mut self, link: LinkId) {
-        assert!(self.open.insert(link, false).is_none(), "link {link} was opened twice");
+        assert!(self.open.insert(link, Introduction::default()).is_none(), "link {link} was opened twice");
     }
 
     pub fn links(&self) -> impl Iterator<Item = LinkId> {
         self.open.keys().copied()
     }
 
-    pub fn set_extension(&mut self, link: LinkId) {
-        self.open.entry(link).and_modify(|has_extension| *has_extension = true);
+    pub fn set_extension(&mut self, link: LinkId, holds_clients: bool) {
+        if let Some(learner) = self.open.get_mut(&link) {
+            learner.has_extension = true;
+            learner.holds_clients = holds_clients;
+        }
+    }
+
+    pub fn set_truncation(&mut self, link: LinkId, shared: Option<Zxid>) {
+        self.open.entry(link).and_modify(|learner| learner.truncation = shared);
+    }
+
+    fn introduction(&self, link: LinkId) -> Introduction {
+        self.open.get(&link).copied().unwrap_or_default()
     }
 
     pub fn has_extension(&self, link: LinkId) -> bool {
-        self.open.get(&link) == Some(&true)
+        self.introduction(link).has_extension
     }
 
     pub fn deadline(&self) -> Option<i64> {
@@ -94,7 +113,15 @@ impl<S: SharedTree> Step<'_, S> {
     /// The first step runs from the timer, after the remaining outputs of Zab's current step.
     pub(super) fn begin_sync(&mut self, link: LinkId, member: ServerId, peer: Zxid) {
         let sends_snapshot = self.member.settings.force_snapshot_sync || self.must_send_snapshot(link, peer);
-        let catch_up = CatchUp::new(if sends_snapshot { Zxid(-1) } else { peer });
+        let catch_up = match self.learner_links().introduction(link).truncation {
+            _ if sends_snapshot => CatchUp::new(Zxid(-1)),
+            Some(to) => {
+                tracing::info!(member, %peer, %to, "TRUNC sync: the member must truncate its log");
+                CatchUp::after_truncation(to)
+            }
+            None => CatchUp::new(peer),
+        };
+
         let tree_check = self.plan_tree_check(link, member);
         let sync = Sync { member, peer, catch_up, permit: Permit::None, tree_check, due_ms: Some(self.now.ms()) };
         self.learner_links().syncs.insert(link, sync);
@@ -153,7 +180,8 @@ impl<S: SharedTree> Step<'_, S> {
                 Transfer::Queued
             }
             Ok(Next::Files { head, from, to }) => {
-                Transfer::Log { member, head: head.map(|head| head.encode()), from, to }
+                let is_unlimited = self.learner_links().introduction(link).holds_clients;
+                Transfer::Log { member, head: head.map(|head| head.encode()), from, to, is_unlimited }
             }
             Ok(Next::Copy(mut head)) => {
                 // The start of an epoch is in no log, so that zxid would cause more SNAP syncs after the next election. But

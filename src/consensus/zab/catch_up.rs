@@ -23,7 +23,7 @@ pub enum Next {
     Send(Vec<Packet>),
     /// Send the transactions after `from` and up to `to` from the log files, each as [`Packet::history`].
     Files {
-        /// The DIFF packet, if this step opens the sync. In that case the caller may still fall back to SNAP before it
+        /// The DIFF or TRUNC packet, if this step opens the sync. The caller may then still fall back to SNAP before it
         /// sends anything: see [`CatchUp::refused`].
         head: Option<Packet>,
         /// The last transaction that the learner has.
@@ -58,12 +58,19 @@ enum Stage {
 pub struct CatchUp {
     reached: Zxid,
     stage: Stage,
+    /// The sync opens with a TRUNC to this zxid in place of the DIFF.
+    truncation: Option<Zxid>,
 }
 
 impl CatchUp {
     /// Starts the sync of a learner whose log ends at `peer`. A learner without data (-1) gets a snapshot.
     pub fn new(peer: Zxid) -> Self {
-        CatchUp { reached: peer, stage: Stage::New }
+        CatchUp { reached: peer, stage: Stage::New, truncation: None }
+    }
+
+    /// Starts the sync of a learner whose transactions after `shared` are known never to have been committed.
+    pub(crate) fn after_truncation(shared: Zxid) -> Self {
+        CatchUp { truncation: Some(shared), ..CatchUp::new(shared) }
     }
 
     /// The learner's last zxid once it has received everything sent so far.
@@ -89,7 +96,7 @@ impl CatchUp {
                 Next::Pause
             }
             (Stage::SnapPermit(_), _) => {
-                *self = CatchUp { reached: newest, stage: Stage::Started };
+                *self = CatchUp { stage: Stage::Started, ..CatchUp::new(newest) };
                 Next::Copy(Packet::bare(kind::SNAP, tree))
             }
             (Stage::Started, Lacks::Everything) => {
@@ -143,7 +150,11 @@ impl CatchUp {
 
     /// The packet that opens the sync, or `None` if one was already sent.
     fn opening_packet(&mut self, packet_kind: i32, zxid: Zxid) -> Option<Packet> {
-        (std::mem::replace(&mut self.stage, Stage::Started) != Stage::Started).then(|| Packet::bare(packet_kind, zxid))
+        let packet = match self.truncation {
+            Some(shared) if packet_kind == kind::DIFF => Packet::bare(kind::TRUNC, shared),
+            _ => Packet::bare(packet_kind, zxid),
+        };
+        (std::mem::replace(&mut self.stage, Stage::Started) != Stage::Started).then_some(packet)
     }
 }
 

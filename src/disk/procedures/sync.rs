@@ -134,11 +134,12 @@ impl<D: Disk> Storage<D> {
         member: ServerId,
         head: Option<Bytes>,
         (from, to): (Zxid, Zxid),
+        is_unlimited: bool,
         mut send: impl FnMut(Bytes) -> io::Result<()>,
     ) -> io::Result<bool> {
         let (disk, dirs, options) = (&self.disk, &self.dirs, self.sync_read_options());
         let is_complete = || disk::between(disk, dirs, options, from, to, |_, _| Ok(())).is_ok();
-        if head.is_some() && !(self.is_diff_small(from) && is_complete()) {
+        if head.is_some() && !(self.is_diff_allowed(from, is_unlimited) && is_complete()) {
             return Ok(false);
         }
         tracing::info!(member, %from, %to, "DIFF sync: sending transactions from the transaction log");
@@ -150,11 +151,11 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Whether the logs after `from` are within `snapshotSizeFactor`. As in the Java server, the log that contains
-    /// `from` does not count.
-    fn is_diff_small(&self, from: Zxid) -> bool {
+    /// `from` does not count. A negative factor turns syncs from the log files off.
+    fn is_diff_allowed(&self, from: Zxid, is_unlimited: bool) -> bool {
         let factor = self.config.snapshot_size_factor;
-        if factor <= 0.0 {
-            return factor == 0.0;
+        if factor <= 0.0 || is_unlimited {
+            return factor >= 0.0;
         }
         let Ok(logs) = self.dirs.list_logs(&self.disk) else { return false };
         let first = logs.iter().rposition(|log| log.zxid <= from).unwrap_or(0);

@@ -328,7 +328,13 @@ impl<S: SharedTree> Step<'_, S> {
         if !matches!(packet.kind, kind::FOLLOWERINFO | kind::ACKEPOCH) || self.member.role.leading().is_none() {
             return true;
         }
-        let (peer, leader) = (self.summary_in(packet), &mut self.member.role.as_leader().leader);
+        let peer = self.summary_in(packet);
+        if let Some(peer) = peer.as_ref().filter(|_| packet.kind == kind::ACKEPOCH) {
+            let shared = self.truncation_for(peer, packet.zxid);
+            self.member.role.as_leader().learners.set_truncation(link, shared);
+        }
+
+        let leader = &mut self.member.role.as_leader().leader;
         if let Some(peer) = peer.as_ref().filter(|peer| peer.standing != Standing::Damaged) {
             leader.introduce(link, peer.rank, peer.standing == Standing::Incomplete);
         }
@@ -345,6 +351,19 @@ impl<S: SharedTree> Step<'_, S> {
             self.end_role(format!("server.{member} has connected, and knows of transactions that this server lacks"));
         }
         !steps_down
+    }
+
+    /// On a leader: the zxid after which a learner, whose log ends at `last`, has only proposals that a later epoch has
+    /// dropped. A replaced leader usually has some.
+    fn truncation_for(&mut self, peer: &Summary, last: Zxid) -> Option<Zxid> {
+        if peer.standing != Standing::Intact || peer.lineage.end() != last || mutant::is(Mutant::SnapshotAfterElection)
+        {
+            return None;
+        }
+
+        let leader = &self.member.role.leading()?.leader;
+        let end = leader.history().last().max(Zxid(leader.epoch()? << 32));
+        self.own_lineage().led_to(end).truncation_point(&peer.lineage).filter(|shared| *shared >= peer.committed)
     }
 
     /// Such a voter refuses this leader's epoch, and wins the next election.

@@ -141,8 +141,8 @@ impl Host for Driver {
         let mut out = BufWriter::with_capacity(TRANSFER_BUFFER, socket);
         let is_sent = match what {
             Transfer::Queued => true,
-            Transfer::Log { member, head, from, to } => {
-                self.storage.send_diff(member, head, (from, to), |bytes| out.write_all(&bytes))?
+            Transfer::Log { member, head, from, to, is_unlimited } => {
+                self.storage.send_diff(member, head, (from, to), is_unlimited, |bytes| out.write_all(&bytes))?
             }
             Transfer::Snapshot => {
                 let (mut stream, mut part, mut has_more) = (SnapshotStream::default(), Vec::new(), true);

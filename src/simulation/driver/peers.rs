@@ -38,7 +38,7 @@ pub struct Link {
 
 enum Sending {
     Queued,
-    Log { head: Option<Bytes>, range: (Zxid, Zxid) },
+    Log { head: Option<Bytes>, range: (Zxid, Zxid), is_unlimited: bool },
     Snapshot(SnapshotStream),
 }
 
@@ -231,7 +231,9 @@ impl World {
     pub(super) fn start_transfer(&mut self, p: &mut Process, id: LinkId, what: Transfer) {
         let sending = match what {
             Transfer::Queued => Sending::Queued,
-            Transfer::Log { head, from, to, .. } => Sending::Log { head, range: (from, to) },
+            Transfer::Log { head, from, to, is_unlimited, .. } => {
+                Sending::Log { head, range: (from, to), is_unlimited }
+            }
             Transfer::Snapshot => {
                 self.check().snap_sync(p, id);
                 Sending::Snapshot(SnapshotStream::default())
@@ -258,13 +260,13 @@ impl World {
         link.progress_at = self.now;
         match link.transfer.take().expect("a task for each transfer") {
             Sending::Queued => self.report.portions += 1,
-            Sending::Log { head, range } => {
+            Sending::Log { head, range, is_unlimited } => {
                 let (storage, has_head) = (self.nodes[p.n].storage.clone(), head.is_some());
                 let send = |bytes: Bytes| {
                     decode(&bytes).for_each(|packet| self.transmit(wire, MASTER, Message::Packet(packet)));
                     Ok(())
                 };
-                match storage.send_diff(0, head, range, send) {
+                match storage.send_diff(0, head, range, is_unlimited, send) {
                     Ok(true) => self.report.from_files += 1,
                     Ok(false) => return self.step(p, Input::TransferRefused(wire)),
                     Err(error) => return self.lose_link(p, wire, Disconnect::Failed(error.to_string())),

@@ -62,7 +62,8 @@ impl History {
             (Some((zxid, _)), _) if *zxid == peer => Plan::Diff { from: peer, to },
             // A learner at the start of an epoch has all transactions of the earlier epochs.
             (Some(_), Some((before, _))) if starts_epoch => Plan::Diff { from: *before, to },
-            // The learner's last transaction was never committed. As in Java, TRUNC does not cross an epoch boundary.
+            // The learner's last transaction was never committed. Zxids alone cannot prove a TRUNC across
+            // epochs safe; see `CatchUp::after_truncation`.
             (Some((next, _)), Some((before, _))) if next.epoch() == peer.epoch() => Plan::Trunc(*before),
             _ => Plan::Snap,
         }
