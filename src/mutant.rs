@@ -95,6 +95,8 @@ mutants! {
     ProgressIgnored = "a member counts although a peer knows that it has acknowledged more than it has",
     IncompleteVoterCounts = "a member whose files are an incomplete copy counts like an intact one",
     SnapshotAfterElection = "a replaced leader with uncommitted proposals gets a snapshot in place of a TRUNC",
+    LagDisconnects = "a member that is behind disconnects its clients, although their leases run",
+    ElectionRestartsTimeouts = "every early election gives a dead client's session a new timeout",
 }
 
 #[cfg(any(test, feature = "simulation"))]

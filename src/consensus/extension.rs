@@ -76,6 +76,67 @@ pub enum Field {
     Cumulative,
     /// In a learner's announcement: it holds client connections, which a SNAP sync would close.
     HoldsClients,
+    /// Accompanies [`Field::Voter`]. Release 1.0.0 does not send it.
+    PreVote(PreVote),
+    /// Accompanies [`Field::Voter`]: the sender has left this leader, with the agreement of a quorum.
+    Deposed(Leadership),
+    /// Accompanies a confirmation: how the leader identifies this learner's claims.
+    Claimant(ClaimantId),
+    /// With a heartbeat: the leader timeout that the learner's sessions need. With a confirmation: the longest of these.
+    LeaderTimeout(i64),
+    /// Accompanies [`Field::Voter`].
+    Express(ExpressHeartbeat),
+    /// From the leader of `epoch` to its successor: for how many milliseconds these sessions had been silent.
+    Silences {
+        epoch: i64,
+        sessions: Vec<(SessionId, i64)>,
+    },
+}
+
+/// A learner's link on the leader. An observer that learns from a follower also has its link on that follower.
+pub type ClaimantId = (LinkId, Option<LinkId>);
+
+/// A leader in one epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Leadership {
+    pub leader: ServerId,
+    pub epoch: i64,
+}
+
+/// Ties a voter's report to the questions of the other voters. A question is the time at which it was asked, on the
+/// clock of the voter that asks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PreVote {
+    /// Set while the sender's leader is silent.
+    pub question: Option<i64>,
+    /// The questions that the sender had received when it made this report.
+    pub answers: Vec<(ServerId, i64)>,
+}
+
+/// A heartbeat on the election port, where no transactions are queued, or the leader's answer to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ExpressHeartbeat {
+    pub epoch: i64,
+    pub claimant: ClaimantId,
+    /// When the learner sent the heartbeat, on its own clock.
+    pub learner_ms: i64,
+    /// When the leader sent its last answer, on its own clock, or 0.
+    pub leader_ms: i64,
+    /// In an answer: as in [`Field::Confirmation`].
+    pub quorum_age_ms: i64,
+}
+
+/// Accepted links are numbered from 1, so 0 stands for no observer.
+fn claimant_to_numbers((link, via): ClaimantId) -> [i64; 2] {
+    [link, via.unwrap_or(0)].map(u64::cast_signed)
+}
+
+fn claimant_from_numbers(link: i64, via: i64) -> ClaimantId {
+    (link.cast_unsigned(), (via != 0).then_some(via.cast_unsigned()))
+}
+
+fn pairs_to_numbers(first: i64, pairs: &[(i64, i64)]) -> Vec<i64> {
+    [first].into_iter().chain(pairs.iter().flat_map(|(key, value)| [*key, *value])).collect()
 }
 
 /// The periodic message from a serving learner to the leader.
@@ -136,6 +197,15 @@ impl Field {
             Field::KeeperWrites => (30, Vec::new()),
             Field::Cumulative => (31, Vec::new()),
             Field::HoldsClients => (32, Vec::new()),
+            Field::PreVote(it) => (13, pairs_to_numbers(it.question.unwrap_or(-1), &it.answers)),
+            Field::Deposed(it) => (14, vec![it.leader, it.epoch]),
+            Field::Claimant(claimant) => (15, claimant_to_numbers(*claimant).into()),
+            Field::LeaderTimeout(ms) => (16, vec![*ms]),
+            Field::Express(it) => {
+                let [link, via] = claimant_to_numbers(it.claimant);
+                (17, vec![it.epoch, link, via, it.learner_ms, it.leader_ms, it.quorum_age_ms])
+            }
+            Field::Silences { epoch, sessions } => (18, pairs_to_numbers(*epoch, sessions)),
         }
     }
 
@@ -174,7 +244,22 @@ impl Field {
                 Field::Fingerprint(Zxid(zxid), [znodes, acls, sessions].map(|sum| sum as u32))
             }
             (21, &[leader, ..]) => Field::Dispute(leader),
-            (1..=9 | 20 | 21, _) => return Err(DecodeError::Value(tag.into())),
+            (13, &[question, ref pairs @ ..]) => Field::PreVote(PreVote {
+                question: (question >= 0).then_some(question),
+                answers: pairs.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect(),
+            }),
+            (14, &[leader, epoch, ..]) => Field::Deposed(Leadership { leader, epoch }),
+            (15, &[link, via, ..]) => Field::Claimant(claimant_from_numbers(link, via)),
+            (16, &[ms @ 0..MS_MAX, ..]) => Field::LeaderTimeout(ms),
+            (17, &[epoch, link, via, learner_ms @ 0..MS_MAX, leader_ms, quorum_age_ms @ 0..MS_MAX, ..]) => {
+                let claimant = claimant_from_numbers(link, via);
+                Field::Express(ExpressHeartbeat { epoch, claimant, learner_ms, leader_ms, quorum_age_ms })
+            }
+            (18, &[epoch, ref pairs @ ..]) => Field::Silences {
+                epoch,
+                sessions: pairs.chunks_exact(2).map(|pair| (pair[0], pair[1].clamp(0, MS_MAX))).collect(),
+            },
+            (1..=9 | 13..=18 | 20 | 21, _) => return Err(DecodeError::Value(tag.into())),
             _ => return Ok(None),
         }))
     }
@@ -226,6 +311,10 @@ impl Extension {
 
     pub fn summary(&self) -> Option<&Summary> {
         self.0.iter().find_map(|field| if let Field::Summary(summary) = field { Some(&**summary) } else { None })
+    }
+
+    pub fn pre_vote(&self) -> Option<&PreVote> {
+        self.0.iter().find_map(|field| if let Field::PreVote(pre_vote) = field { Some(pre_vote) } else { None })
     }
 
     pub fn voter_report(&self) -> Option<&VoterReport> {
@@ -286,6 +375,18 @@ mod tests {
             Field::Departed,
             Field::Fingerprint(Zxid(1), [2, 3, u32::MAX]),
             Field::Dispute(2),
+            Field::PreVote(PreVote { question: Some(0), answers: vec![(2, 7)] }),
+            Field::Deposed(Leadership { leader: 1, epoch: 2 }),
+            Field::Claimant((3, None)),
+            Field::LeaderTimeout(4),
+            Field::Express(ExpressHeartbeat {
+                epoch: 1,
+                claimant: (2, Some(3)),
+                learner_ms: 4,
+                leader_ms: 5,
+                quorum_age_ms: 6,
+            }),
+            Field::Silences { epoch: 1, sessions: vec![(-2, 3)] },
             Field::HoldsClients,
             Field::Cumulative,
             Field::Claims(vec![1, -2]),

@@ -110,6 +110,15 @@ impl<S: SharedTree> Step<'_, S> {
         self.note_committed(false);
     }
 
+    /// Tells snapshots how far the log is, if the tree has been ahead of it.
+    pub(super) fn publish_log_position(&mut self) {
+        if self.member.is_tree_ahead {
+            let logged = self.member.role.history().logged_if_behind();
+            self.member.is_tree_ahead = logged.is_some();
+            self.shared.write(|tree| tree.set_logged(logged));
+        }
+    }
+
     /// Applies a transaction that answers the last of these requests; the others are syncs. Returns the deliveries.
     pub(super) fn apply_for(
         &mut self,

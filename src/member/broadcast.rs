@@ -97,16 +97,20 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn packets(&mut self, link: LinkId, packets: Vec<Packet>) {
         if self.member.role.learning().is_some_and(|learning| learning.link == link) {
-            self.packets_from_leader(packets);
-        } else {
-            self.packets_from_learner(link, packets);
+            return self.packets_from_leader(packets);
         }
+
+        if let Role::Leading(leading) = &mut self.member.role {
+            let voter = leading.leader.member(link).filter(|_| leading.leader.votes(link));
+            leading.contacts_ms.extend(voter.map(|id| (id, self.now.ms())));
+        }
+        self.packets_from_learner(link, packets);
     }
 
     fn packets_from_learner(&mut self, link: LinkId, packets: Vec<Packet>) {
         let is_write = |packet: &Packet| packet.requested_op().is_some_and(|op| op != OpCode::SYNC);
         let mut writes = Vec::with_capacity(packets.iter().filter(|packet| is_write(packet)).count());
-        let (mut packets, arrival_ms) = (packets.into_iter().peekable(), self.arrival_ms());
+        let mut packets = packets.into_iter().peekable();
         let (now_ms, mut out) = (self.now.ms(), Vec::new());
         while let Some(packet) = packets.next() {
             // Any other packet ends the batch, so that a sync or a revalidation finds the earlier writes proposed.
@@ -147,15 +151,18 @@ impl<S: SharedTree> Step<'_, S> {
                 }
                 _ => {}
             }
+            if let Some(zab::Output::Touched(data)) = out.first_mut().filter(|_| self.member.is_in_epoch())
+                && !data.is_empty()
+            {
+                let reporter = if self.member.role.leading().is_some() { self.owner_of(link) } else { link };
+                self.sessions_touched(&std::mem::take(data), Some(reporter));
+            }
             if !out.is_empty() {
                 self.perform(std::mem::take(&mut out));
             }
         }
         self.propose_forwarded(link, &writes);
-        if let Role::Leading(leading) = &mut self.member.role {
-            leading
-                .contacts_ms
-                .extend(leading.leader.member(link).filter(|_| leading.leader.votes(link)).map(|id| (id, arrival_ms)));
+        if self.member.role.leading().is_some() {
             // A reply to a ping may have confirmed a sync, or the leases.
             self.apply_due();
             self.confirm_rounds();
@@ -190,8 +197,7 @@ impl<S: SharedTree> Step<'_, S> {
     fn packets_from_leader(&mut self, packets: Vec<Packet>) {
         let mut out = Vec::with_capacity(packets.len());
         self.member.role.as_learner().contact_ms = self.arrival_ms();
-        let silence_ms = self.member.silence_ms(self.now.ms());
-        self.member.role.as_learner().silence.ended(silence_ms, self.now.ms(), self.member.settings.health);
+        self.member.role.as_learner().news.received_ms = self.now.ms();
         for packet in packets {
             if let Some(session) = moved_session(&packet) {
                 self.move_announced(session);
@@ -365,7 +371,7 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Revalidate { link, data, sure } if leads => self.revalidate(link, &data, sure),
             zab::Output::Revalidate { link, data, .. } => self.relay_revalidation(link, data),
             zab::Output::Refuse { client, expired } => self.refuse_session(client, expired),
-            zab::Output::Touched(data) => self.sessions_touched(&data),
+            zab::Output::Touched(data) => self.sessions_touched(&data, None),
             zab::Output::SyncOf(link) => self.member.role.as_learner().forwarding.sync_relayed(link),
             zab::Output::Outrun { link, member, accepted } => self.voter_has_later_epoch(link, member, accepted),
             zab::Output::Pong(zxid) => self.report_sessions(zxid),

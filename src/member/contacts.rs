@@ -51,7 +51,7 @@ impl Member {
             contact.age_ms = contact.age_ms.min(age_ms);
         }
         let learning = self.role.learning();
-        let report = self.leader_report(now_ms).or_else(|| Some(learning?.report.clone()));
+        let report = self.leader_report(now);
         let report = report.filter(|_| leader.is_some()).unwrap_or_default();
         let has_stock_leader = learning.is_some_and(|learning| !learning.has_extension);
         let interval_ms = 2 * times.heartbeat_ms + if has_stock_leader { times.unit_ms } else { times.unit_ms / 2 };

@@ -99,10 +99,10 @@ impl<S: SharedTree> Step<'_, S> {
         }
         let Some(notification) = &self.screen_vote(from, notification, extension) else { return };
         let quorum = self.member.quorum();
-        if quorum.failover.ignores(notification) {
+        let voter = quorum.election.membership().is_voter(from).then_some(from);
+        if voter.is_some() && quorum.failover.set_aside(from, notification) {
             return;
         }
-        let voter = quorum.election.membership().is_voter(from).then_some(from);
         if quorum.divergence.shuns(voter, notification, now_ms) {
             // Only a new round withdraws a vote.
             let candidate = quorum.election.vote().leader;
@@ -120,6 +120,14 @@ impl<S: SharedTree> Step<'_, S> {
             leading.leader.elector_left(now_ms);
         }
         self.step_election(|election, out| election.receive(from, notification, now_ms, out));
+    }
+
+    /// This member begins to serve, and tells the voters that still vote for its last leader.
+    pub(super) fn answer_ignored_votes(&mut self) {
+        let now_ms = self.now.ms();
+        for (from, notification) in self.member.quorum().failover.begin_role() {
+            self.step_election(|election, out| election.receive(from, &notification, now_ms, out));
+        }
     }
 
     /// The configuration has changed. An election that is running starts over.

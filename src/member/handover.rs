@@ -55,7 +55,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    pub(super) fn hand_over(&mut self, successor: ServerId) {
+    fn hand_over(&mut self, successor: ServerId) {
         self.hold_clients();
         let until_ms = self.now.ms() + self.member.settings.times.tick_ms;
         self.member.role.as_leader().phase = Phase::Yielding { successor, until_ms };

@@ -2,14 +2,20 @@
 //!
 //! A learner sends its claims and a heartbeat. The leader answers at once, behind its commits, and says when a quorum last
 //! followed it. An observer master relays both directions. No step waits for a disk.
+//!
+//! While these answers are late, the learner also sends express heartbeats on the election port, where they do not wait
+//! behind transactions. They prolong the leases that an ordinary heartbeat has begun.
 
-use super::claims::ClaimantId;
+mod news;
+
+pub(super) use news::LeaderNews;
+
 use super::lease::{Proof, Terms};
 use super::role::Role;
 use super::sessions::Revalidator;
 use super::{Member, Mode, Output, SharedTree, Step};
-use crate::consensus::extension::{Extension, Field, Heartbeat, LeaderReport, SESSIONS_MAX};
-use crate::consensus::zab::{LEADER, LinkId, Packet};
+use crate::consensus::extension::{ClaimantId, ExpressHeartbeat, Extension, Field, Heartbeat, SESSIONS_MAX};
+use crate::consensus::zab::{LEADER, LinkId, Packet, ServerId};
 use crate::reactor::CloseReason;
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::wire::jute::Encode;
@@ -20,6 +26,8 @@ use std::sync::Arc;
 /// Under a stock leader, the round trip is a REVALIDATE of this session, which no client has. Unlike a `sync`, it is
 /// answered while the disks stall.
 pub(super) const PROBE_SESSION: SessionId = 0;
+/// A proof is late when it is this many heartbeats old. Without delays it gets at most two heartbeats old.
+const LATE_HEARTBEATS: i64 = 2;
 
 impl Member {
     /// Whether this member has begun to serve in its current role. A leader may be handing over by now.
@@ -27,17 +35,9 @@ impl Member {
         self.status.epoch_start != Zxid::ZERO
     }
 
-    pub(super) fn leader_report(&self, now_ms: i64) -> Option<LeaderReport> {
-        let (leading, quorum) = (self.role.leading()?, self.quorum.as_ref()?);
-        let live = leading.claims.heartbeats().filter(|(.., at_ms)| now_ms - at_ms < self.settings.health.unit_ms);
-        let is_stock = |link| leading.leader.member(link).is_some() && !leading.learners.has_extension(link);
-        Some(LeaderReport {
-            lacks_quorum: self.silence_ms(now_ms) >= self.settings.health.leader_timeout_ms,
-            is_replaceable: !leading.learners.links().any(is_stock)
-                && !leading.claims.heartbeats().any(|(_, heartbeat, _)| heartbeat.has_stock_observers),
-            commit_wait_ms: quorum.disk.commit_wait_ms(),
-            live: live.filter_map(|(link, ..)| leading.leader.member(link)).chain([quorum.me]).collect(),
-        })
+    /// The epoch in which this member serves, or 0.
+    pub(super) fn epoch(&self) -> i64 {
+        self.status.epoch_start.epoch().into()
     }
 }
 
@@ -83,7 +83,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
         // The leader may have expired these sessions before it gave the proof.
         self.close_overdue_leases();
-        if self.member.leases.renew(applied) {
+        if self.member.leases.renew(applied, self.now.ms()) {
             (0..self.member.settings.reactors).for_each(|reactor| self.emit(Output::Wake(reactor)));
         }
     }
@@ -105,27 +105,6 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    /// Runs the periodic work of an ensemble's member that does not wait for a barrier.
-    pub(super) fn heartbeat_if_due(&mut self, is_blocked: bool) {
-        let now_ms = self.now.ms();
-        let Some(due_ms) = self.member.next_heartbeat_ms.filter(|due_ms| now_ms >= *due_ms) else { return };
-        self.note_own_delays(now_ms - due_ms, is_blocked);
-        // A silent leader is noticed when its time is up, not at the heartbeat after that.
-        let times = self.member.settings.health;
-        let left_ms = Some(times.leader_timeout_ms - self.member.silence_ms(now_ms)).filter(|ms| *ms > 0);
-        self.member.next_heartbeat_ms = Some(now_ms + left_ms.unwrap_or(i64::MAX).min(times.heartbeat_ms));
-        if is_blocked {
-            // A leader that saves a configuration on a slow disk is not silent.
-            self.report_to_learners();
-        } else {
-            self.send_heartbeat();
-            self.watch_disk();
-            self.watch_leader();
-            self.withdraw_if_behind();
-        }
-        self.log_health();
-    }
-
     /// A barrier has ended. Heartbeats were skipped meanwhile, and clients may be waiting for one to renew their
     /// leases.
     pub(super) fn resume_heartbeats(&mut self) {
@@ -136,7 +115,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    fn send_heartbeat(&mut self) {
+    pub(super) fn send_heartbeat(&mut self) {
         if !self.member.is_in_epoch() {
             return;
         }
@@ -147,8 +126,17 @@ impl<S: SharedTree> Step<'_, S> {
         let (releases, mut claims) = leases.take_changes(self.now);
         claims.retain(|session| !engine.is_local(*session));
         match self.member.role.learning().map(|learning| learning.has_extension) {
-            None => self.ping_quorum(),
-            Some(true) => self.send_claims(&releases, &claims),
+            None => {
+                self.ping_quorum();
+                // Learners cannot tell by themselves that nothing reaches their leader.
+                if self.member.leader_report(self.now).is_some_and(|report| report.lacks_quorum) {
+                    self.report_to_learners();
+                }
+            }
+            Some(true) => {
+                self.send_claims(&releases, &claims);
+                self.send_express_if_late();
+            }
             Some(false) if has_swept || !claims.is_empty() => {
                 self.report_sessions(self.member.role.history().last());
                 let data = [PROBE_SESSION.to_bytes(), 0i32.to_bytes()].concat();
@@ -165,35 +153,82 @@ impl<S: SharedTree> Step<'_, S> {
         }
         let learners = &self.member.role.as_learner().learners;
         let has_stock_observers = learners.links().any(|link| !learners.has_extension(link));
-        let heartbeat = Heartbeat { sent_ms: self.now.ms(), causes: self.member.own_causes(), has_stock_observers };
+        let causes = self.member.quorum().vitals.own_causes();
+        let heartbeat = Heartbeat { sent_ms: self.now.ms(), causes, has_stock_observers };
+
         let releases = releases.chunks(SESSIONS_MAX).map(|chunk| Field::Releases(chunk.into()));
         let claims = claims.chunks(SESSIONS_MAX).map(|chunk| Field::Claims(chunk.into()));
-        for field in releases.chain(claims).chain([Field::Heartbeat(heartbeat)]) {
+        for field in releases.chain(claims) {
             self.send(LEADER, Extension(vec![field]).packet());
+        }
+
+        let fields = vec![Field::LeaderTimeout(self.member.needed_leader_timeout_ms()), Field::Heartbeat(heartbeat)];
+        self.send(LEADER, Extension(fields).packet());
+    }
+
+    /// As in Apache ZooKeeper, a follower may serve while it is up to `syncLimit` behind, and an observer without a limit.
+    fn send_express_if_late(&mut self) {
+        let Some(age_ms) = self.member.read_age_ms(self.now.ms()) else { return };
+        let is_late = age_ms > LATE_HEARTBEATS * self.member.settings.health.heartbeat_ms;
+        let may_serve = age_ms < self.member.settings.times.sync_ms || self.member.mode() == Mode::Observing;
+
+        let Some(learning) = self.member.role.learning().filter(|_| is_late && may_serve) else { return };
+        let LeaderNews { claimant: Some(claimant), leader_ms, .. } = learning.news else { return };
+        let epoch = self.member.epoch();
+        let heartbeat = ExpressHeartbeat { epoch, claimant, learner_ms: self.now.ms(), leader_ms, quorum_age_ms: 0 };
+        self.send_express(learning.dial.leader, heartbeat);
+    }
+
+    fn send_express(&mut self, to: ServerId, heartbeat: ExpressHeartbeat) {
+        let mut report = self.voter_report();
+        report.0.push(Field::Express(heartbeat));
+        self.send_report(to, report);
+    }
+
+    pub(super) fn express_received(&mut self, from: ServerId, heartbeat: ExpressHeartbeat) {
+        let ExpressHeartbeat { epoch, claimant, learner_ms, leader_ms, quorum_age_ms } = heartbeat;
+        let now_ms = self.now.ms();
+        if !self.member.is_in_epoch() || epoch != self.member.epoch() {
+            return;
+        }
+
+        match &mut self.member.role {
+            Role::Learning(learning) if learning.dial.leader == from && learning.news.claimant == Some(claimant) => {
+                learning.news.leader_ms = leader_ms;
+                self.member.leases.prolong(learner_ms.min(now_ms) - quorum_age_ms);
+            }
+            Role::Leading(leading) if claimant.1.is_some() || leading.leader.member(claimant.0) == Some(from) => {
+                if !leading.claims.renew(claimant, leader_ms.min(now_ms), now_ms) {
+                    return;
+                }
+                if let Some(at_ms) = leading.rounds.confirm(leading.claims.followed_ms(&leading.leader)) {
+                    self.member.leases.prove(leading.leader.history().decided(), Proof { sent_ms: at_ms, at_ms });
+                }
+
+                let quorum_age_ms = leading.rounds.quorum_age_ms(&leading.leader, claimant, now_ms);
+                self.send_express(from, ExpressHeartbeat { leader_ms: now_ms, quorum_age_ms, ..heartbeat });
+            }
+            _ => {}
         }
     }
 
-    fn ping_quorum(&mut self) {
+    pub(super) fn ping_quorum(&mut self) {
         let (leading, mut out) = (self.member.role.as_leader(), Vec::new());
         leading.rounds.sent(leading.leader.send_round(&mut out), self.now.ms());
         self.perform(out);
         self.confirm_rounds();
-        // Learners cannot tell by themselves that nothing reaches their leader.
-        if self.member.silence_ms(self.now.ms()) >= self.member.settings.health.leader_timeout_ms {
-            self.report_to_learners();
-        }
     }
 
     /// On a leader: a round that a quorum has answered is the proof for its own clients.
     pub(super) fn confirm_rounds(&mut self) {
         let leading = self.member.role.as_leader();
-        if let Some(at_ms) = leading.rounds.take_confirmed(&leading.leader) {
+        if let Some(at_ms) = leading.rounds.take_answered(&leading.leader) {
             self.member.leases.prove(leading.leader.history().decided(), Proof { sent_ms: at_ms, at_ms });
         }
     }
 
-    fn report_to_learners(&mut self) {
-        let Some(report) = self.member.leader_report(self.now.ms()) else { return };
+    pub(super) fn report_to_learners(&mut self) {
+        let Some(report) = self.member.role.leading().and(self.member.leader_report(self.now)) else { return };
         let packet = Extension(vec![Field::Leader(report)]).packet();
         for link in Vec::from_iter(self.member.role.as_leader().claims.heartbeats().map(|(link, ..)| link)) {
             self.send(link, packet.clone());
@@ -203,7 +238,8 @@ impl<S: SharedTree> Step<'_, S> {
     /// On a learner: the leader has answered the heartbeat or the probe that was sent at `sent_ms`.
     pub(super) fn round_trip_completed(&mut self, sent_ms: i64, quorum_age_ms: i64) {
         let (learning, sent_ms) = (self.member.role.as_learner(), sent_ms.min(self.now.ms()));
-        learning.silence.confirmed(self.now.ms(), quorum_age_ms);
+        learning.news.confirmed_ms = self.now.ms();
+        learning.news.quorum_age_ms = quorum_age_ms;
         self.member.leases.prove(learning.learner.committed(), Proof { sent_ms, at_ms: sent_ms - quorum_age_ms });
     }
 
@@ -224,7 +260,9 @@ impl<S: SharedTree> Step<'_, S> {
                 Field::Refusals(sessions) => sessions.into_iter().for_each(|id| self.member.leases.refuse(id)),
                 Field::Confirmation { sent_ms, quorum_age_ms } => self.round_trip_completed(sent_ms, quorum_age_ms),
                 Field::Fingerprint(zxid, sums) => self.fingerprint_received(zxid, sums.into()),
-                Field::Leader(report) => self.member.role.as_learner().report = report,
+                Field::Leader(report) => self.member.role.as_learner().news.report = report,
+                Field::Claimant(claimant) => self.member.role.as_learner().news.claimant = Some(claimant),
+                Field::LeaderTimeout(ms) => self.member.role.as_learner().news.leader_timeout_ms = ms,
                 Field::Progress(voters) => self.progress_reported(&voters),
                 _ => {}
             }
@@ -266,6 +304,8 @@ impl<S: SharedTree> Step<'_, S> {
             match field {
                 Field::Departed => return leading.claims.remove(|other| other == by, sessions),
                 Field::Dispute(_) if via.is_none() => self.dispute_received(link),
+                Field::Silences { epoch, sessions } if via.is_none() => self.inherit_silences(epoch, &sessions),
+                Field::LeaderTimeout(ms) => leading.claims.set_needed_leader_timeout(by, ms),
                 Field::Releases(released) => leading.claims.release(by, &released),
                 Field::Claims(claimed) => {
                     let ended = leading.claims.claim(by, claimed, sessions);
@@ -273,8 +313,10 @@ impl<S: SharedTree> Step<'_, S> {
                 }
                 Field::Heartbeat(heartbeat) => {
                     leading.claims.note_heartbeat(by, heartbeat);
-                    let quorum_age_ms = now_ms - leading.rounds.confirmed_ms();
+                    let quorum_age_ms = leading.rounds.quorum_age_ms(&leading.leader, by, now_ms);
                     answer.push(Field::Confirmation { sent_ms: heartbeat.sent_ms, quorum_age_ms });
+                    answer.push(Field::Claimant(by));
+                    answer.push(Field::LeaderTimeout(self.member.needed_leader_timeout_ms()));
                 }
                 _ => {}
             }
@@ -282,7 +324,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.member.role.as_leader().claims.received(by, now_ms);
         if !answer.is_empty() {
             let report =
-                self.member.leader_report(now_ms).map(Field::Leader).into_iter().chain(self.member.progress_report());
+                self.member.leader_report(self.now).map(Field::Leader).into_iter().chain(self.member.progress_report());
             self.send(link, Extension(via.map(Field::Via).into_iter().chain(answer).chain(report).collect()).packet());
         }
     }

@@ -14,8 +14,7 @@ pub(super) use clients::{HeldClients, Request};
 use super::pending::Pending;
 use super::propose::THIS_SERVER;
 use super::role::Role;
-use super::{Member, Mode, Output, SharedTree, Step};
-use crate::consensus::zab::Voters;
+use super::{Mode, Output, SharedTree, Step};
 use crate::mutant::{self, Mutant};
 use crate::reactor::{CloseReason, Submission, Wanted};
 use crate::state::engine::ConnectionKey;
@@ -23,21 +22,6 @@ use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::session::SessionId;
 use clients::{Position, Release};
-
-impl Member {
-    /// When this member last received a packet from its leader, or as a leader from a quorum.
-    pub(super) fn last_contact_ms(&self, now_ms: i64) -> Option<i64> {
-        let (leading, quorum) = match &self.role {
-            Role::Leading(leading) => (leading, self.quorum.as_ref()?),
-            role => return role.learning().map(|learning| learning.contact_ms),
-        };
-        let voters = Voters::of(quorum.membership.active());
-        let has_contact =
-            |id, since_ms: i64| id == quorum.me || leading.contacts_ms.get(&id).is_some_and(|ms| *ms >= since_ms);
-        let times = leading.contacts_ms.values().copied().chain([now_ms]);
-        times.filter(|since_ms| voters.is_quorum(|id| has_contact(id, *since_ms))).max()
-    }
-}
 
 impl<S: SharedTree> Step<'_, S> {
     /// The earliest time at which the packets of this step may have arrived. An overdue timer shows a pause that the
@@ -52,23 +36,26 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         let (member, now_ms) = (&mut *self.member, self.now.ms());
-        // The next role begins with several fsyncs. On a slow disk, these take longer than a reconnect to another
-        // member.
-        let may_hold = member.settings.holds_clients && member.is_in_epoch() && !member.quorum().disk.is_sick();
-        let Some(contact_ms) = member.last_contact_ms(self.now.read_until_ms).filter(|_| may_hold) else {
+        if !member.settings.holds_clients || !member.is_in_epoch() {
             return self.disconnect_all_clients(CloseReason::NoLeader);
-        };
+        }
+
         let (mut requests, mut unfinished) = member.pending.take_requests();
         if let Role::Learning(learning) = &mut member.role {
             learning.forwarding.take_requests(&mut requests, &mut unfinished);
             unfinished.extend(std::mem::take(&mut learning.sessions).into_resuming());
         }
-        unfinished.extend(
-            requests
-                .iter()
-                .filter(|(_, it)| it.requester.opens.is_some())
-                .map(|(id, it)| (*id, it.requester.connection)),
-        );
+        requests.sort_unstable_by_key(|(_, request)| request.requester.order);
+
+        // A handshake starts again with another session id. If the first one is created after all, it expires unused.
+        let mut handshakes = Vec::new();
+        for (session, Request { requester, .. }) in &requests {
+            if let Some((timeout_ms, _)) = requester.opens {
+                member.engine.sessions.disown(*session, requester.connection);
+                handshakes.push((requester.connection, timeout_ms));
+            }
+        }
+
         // The order of a hash table must not reach the outputs.
         unfinished.sort_unstable();
         unfinished
@@ -83,8 +70,13 @@ impl<S: SharedTree> Step<'_, S> {
         let (epoch, visible) = (self.member.status.epoch_start.0 >> 32, self.shared.read(Tree::last_transaction));
         let proposed =
             self.member.role.learning().map_or(Zxid(epoch << 32).max(visible), |learning| learning.learner.last_made());
-        let mut hold = HeldClients::new(Position { epoch, visible, proposed }, sessions, contact_ms, now_ms);
-        requests.sort_unstable_by_key(|(_, request)| request.requester.order);
+        let stock_contact_ms = self.member.role.learning().filter(|it| !it.has_extension).map(|it| it.contact_ms);
+        let position = Position { epoch, visible, proposed };
+
+        let mut hold = HeldClients::new(position, sessions, &self.member.leases, stock_contact_ms, now_ms);
+        for (connection, timeout_ms) in handshakes {
+            hold.push_handshake(connection, timeout_ms, now_ms);
+        }
         for (session, request) in requests {
             if self.member.engine.table_of(session).connection(session) == Some(request.requester.connection) {
                 hold.push(session, request);

@@ -40,6 +40,12 @@ impl Now {
     pub fn ms(self) -> i64 {
         self.us / 1_000
     }
+
+    /// How long a peer or client has been silent, if it was last heard at `heard_ms`. Time whose input is still unread
+    /// does not count.
+    pub fn silence_ms(self, heard_ms: i64) -> i64 {
+        (self.read_until_ms - heard_ms).max(0)
+    }
 }
 
 /// Something that happened to a member.

@@ -4,8 +4,9 @@
 //! thirds of its session timeout. A [`Proof`] shows that no leader can expire the session before a whole timeout has
 //! passed. If the leader has the extension, the member answers for less than the first third of that time, so the
 //! client gives up first even if the member freezes and cannot close the connection. [`super::claims`] has the leader's
-//! side, and [`super::heartbeat`] the messages.
+//! side, and [`super::heartbeat`] the messages. Must not depend on `Member`.
 
+use super::Now;
 use crate::mutant::{self, Mutant};
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::wire::proto::Zxid;
@@ -20,10 +21,29 @@ const ANSWER_PERCENT: i64 = 30;
 /// The connection is closed once the proof is older than this share of the session timeout, so that the client can
 /// still take its session to another member.
 const CLOSE_PERCENT: i64 = 60;
-/// All leases are renewed when the proof has advanced by this share of the shortest session timeout.
+/// All leases are renewed when their proof is as old as this share of the shortest session timeout.
 const RENEWAL_PERCENT: i64 = 4;
 /// Proofs that may wait for transactions to be applied. Further ones are dropped.
 const WAITING_MAX: usize = 64;
+/// A proof should use up at most this share of a session's timeout on its way: half of the time for answers.
+const TRANSIT_PERCENT: i64 = ANSWER_PERCENT / 2;
+
+/// A delay that has lasted: the least of the recent samples.
+#[derive(Default)]
+struct SteadyDelay(VecDeque<i64>);
+
+impl SteadyDelay {
+    const SAMPLES: usize = 8;
+
+    fn add(&mut self, delay_ms: i64) {
+        self.0.truncate(Self::SAMPLES - 1);
+        self.0.push_front(delay_ms);
+    }
+
+    fn ms(&self) -> i64 {
+        self.0.iter().copied().min().filter(|_| self.0.len() == Self::SAMPLES).unwrap_or(0)
+    }
+}
 
 /// A completed round trip. Both times are on this member's monotonic clock.
 #[derive(Debug, Clone, Copy)]
@@ -87,8 +107,8 @@ impl Lease {
         is_covered
     }
 
-    fn is_silent(&self, read_until_ms: i64) -> bool {
-        read_until_ms - self.touch.last_ms() >= self.timeout_ms * 2 / 3
+    fn is_silent(&self, now: Now) -> bool {
+        now.silence_ms(self.touch.last_ms()) >= self.timeout_ms * 2 / 3
     }
 }
 
@@ -105,6 +125,12 @@ pub(super) struct Leases {
     proof: Option<Proof>,
     /// A proof also bounds the age of reads, so it waits until the commits that arrived before it are applied.
     waiting: VecDeque<(Zxid, Proof)>,
+    /// The time that the newest express heartbeat of this role proves, and whether the leases have yet to get it.
+    prolonged_ms: Option<i64>,
+    is_prolongation_new: bool,
+    round_trip: SteadyDelay,
+    /// The age of proofs when they take effect.
+    transit: SteadyDelay,
     /// Lower bounds over all leases.
     shortest_timeout_ms: Option<i64>,
     first_close_ms: Option<i64>,
@@ -116,6 +142,7 @@ impl Leases {
     /// The member begins to serve. The new leader knows no claim.
     pub fn begin_role(&mut self, terms: Terms, proof: Option<Proof>) {
         (self.terms, self.proof) = (terms, proof);
+        self.prolonged_ms = None;
         self.waiting.clear();
         self.releases.clear();
         self.leases.values_mut().for_each(|lease| lease.state = State::Unclaimed);
@@ -167,7 +194,7 @@ impl Leases {
     /// that was due.
     pub fn sweep(
         &mut self,
-        now: super::Now,
+        now: Now,
         interval_max_ms: i64,
         is_connected: impl Fn(SessionId, ConnectionKey) -> bool,
     ) -> bool {
@@ -179,7 +206,7 @@ impl Leases {
         self.leases.retain(|session, lease| {
             let stays = is_connected(*session, lease.connection);
             let is_claimed = self.terms == Terms::Claimed && matches!(lease.state, State::Claimed(_));
-            let falls_silent = stays && is_claimed && lease.is_silent(now.read_until_ms);
+            let falls_silent = stays && is_claimed && lease.is_silent(now);
             if falls_silent {
                 lease.state = State::Silent;
                 lease.touch.lease_until(i64::MIN);
@@ -192,11 +219,11 @@ impl Leases {
     }
 
     /// The releases and then the claims that precede the heartbeat of this time.
-    pub fn take_changes(&mut self, now: super::Now) -> (Vec<SessionId>, Vec<SessionId>) {
+    pub fn take_changes(&mut self, now: Now) -> (Vec<SessionId>, Vec<SessionId>) {
         let mut claims = Vec::new();
         self.uncovered.retain(|session| {
             let Some(lease) = self.leases.get_mut(session) else { return false };
-            if lease.state == State::Unclaimed || lease.state == State::Silent && !lease.is_silent(now.ms()) {
+            if lease.state == State::Unclaimed || lease.state == State::Silent && !lease.is_silent(now) {
                 lease.state = State::Claimed(now.ms());
                 claims.push(*session);
             }
@@ -214,19 +241,41 @@ impl Leases {
         }
     }
 
-    pub fn can_renew(&self, applied: Zxid) -> bool {
-        self.waiting.front().is_some_and(|(committed, _)| *committed <= applied)
+    /// An express heartbeat shows that the leader still led at this time, and kept the claims that it had confirmed.
+    /// That says nothing about the age of reads or about later claims.
+    pub fn prolong(&mut self, at_ms: i64) {
+        self.prolonged_ms = self.prolonged_ms.max(Some(at_ms));
+        self.is_prolongation_new = true;
     }
 
-    /// Uses the proofs that waited for `applied`. Returns whether a lease was renewed.
-    pub fn renew(&mut self, applied: Zxid) -> bool {
+    pub fn can_renew(&self, applied: Zxid) -> bool {
+        self.is_prolongation_new || self.waiting.front().is_some_and(|(committed, _)| *committed <= applied)
+    }
+
+    /// Takes in the proofs that waited for `applied`, and returns the best one.
+    fn advance(&mut self, applied: Zxid, now_ms: i64) -> Option<Proof> {
         let due = std::iter::from_fn(|| self.waiting.pop_front_if(|(committed, _)| *committed <= applied));
-        let Some((_, mut proof)) = due.last() else { return false };
-        proof.at_ms = self.proof.map_or(proof.at_ms, |before| before.at_ms.max(proof.at_ms));
-        self.proof = Some(proof);
+        if let Some((_, mut proof)) = due.last() {
+            self.round_trip.add(now_ms - proof.sent_ms);
+            if let Some(before) = self.proof {
+                proof = Proof { sent_ms: before.sent_ms.max(proof.sent_ms), at_ms: before.at_ms.max(proof.at_ms) };
+            }
+            self.proof = Some(proof);
+        }
+        self.is_prolongation_new = false;
+
+        let mut best = self.proof?;
+        best.at_ms = best.at_ms.max(self.prolonged_ms.unwrap_or(i64::MIN));
+        self.transit.add(now_ms - best.at_ms);
+        Some(best)
+    }
+
+    /// Returns whether a lease was renewed.
+    pub fn renew(&mut self, applied: Zxid, now_ms: i64) -> bool {
+        let Some(proof) = self.advance(applied, now_ms) else { return false };
         let (terms, uncovered) = (self.terms, self.uncovered.len());
         self.uncovered.retain(|session| self.leases.get_mut(session).is_some_and(|lease| !lease.renew(proof, terms)));
-        let is_due = |timeout_ms: i64| proof.at_ms - self.renewed_ms >= timeout_ms * RENEWAL_PERCENT / 100;
+        let is_due = |timeout_ms: i64| now_ms - self.renewed_ms >= timeout_ms * RENEWAL_PERCENT / 100;
         if !self.shortest_timeout_ms.is_some_and(is_due) {
             return self.uncovered.len() < uncovered;
         }
@@ -252,6 +301,24 @@ impl Leases {
     fn update_bounds(&mut self) {
         self.shortest_timeout_ms = self.leases.values().map(|lease| lease.timeout_ms).min();
         self.first_close_ms = self.leases.values().map(|lease| lease.close_ms).min();
+    }
+
+    /// When a session's connection is closed unless a proof arrives.
+    pub fn close_ms(&self, session: SessionId) -> Option<i64> {
+        self.leases.get(&session).map(|lease| lease.close_ms)
+    }
+
+    /// The shortest session timeout that this member can serve at its distance from a quorum.
+    pub fn timeout_min_ms(&self) -> i64 {
+        self.transit.ms() * 100 / TRANSIT_PERCENT
+    }
+
+    pub fn round_trip_ms(&self) -> i64 {
+        self.round_trip.ms()
+    }
+
+    pub fn shortest_timeout_ms(&self) -> Option<i64> {
+        self.shortest_timeout_ms
     }
 
     pub fn deadline(&self) -> Option<i64> {

@@ -129,7 +129,7 @@ impl<S: SharedTree> Step<'_, S> {
         let mode = self.member.mode();
         self.member.metrics.available(mode, self.now);
         self.member.quorum().election.set_epoch(epoch);
-        self.member.quorum().failover.begin_role();
+        self.answer_ignored_votes();
         self.member.quorum().disk.begin_role();
         self.emit(Output::Job(Job::CompleteSync));
         if mode == Mode::Following && self.member.settings.observer_masters {
@@ -140,6 +140,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.publish_status();
         self.note_committed(false);
         tracing::info!(epoch, role = ?mode, "serving clients");
+        self.pass_on_silences();
         self.release_clients(epoch);
     }
 
@@ -191,6 +192,7 @@ impl<S: SharedTree> Step<'_, S> {
             pause_ms += self.member.observer_delay_ms(self.member.settings.observer_election_delay_ms);
         }
         self.avoid_failed_leader(false);
+        self.record_silences();
         self.hold_clients();
         self.close_links();
         self.flush(Next::Election { not_before_ms: self.now.ms() + pause_ms });

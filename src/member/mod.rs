@@ -8,8 +8,8 @@
 //! [`propose`] on a leader or [`forward`] on a learner, then [`broadcast`], and ends in [`apply`]. A change of role
 //! passes through [`lifecycle`], [`election`] and [`dial`], and then [`sync`] on the leader and [`install`] on the
 //! learner. [`healing`] protects the ensemble from members that have lost data. [`hold`] keeps clients
-//! connected between two roles, and [`handover`] is a planned change of the leader. [`heartbeat`] drives the handling
-//! of partial failures: [`lease`] and [`claims`], [`failover`], [`slow_disk`] and [`health`]. [`digests`] and [`memory`] find a
+//! connected between two roles, and [`handover`] is a planned change of the leader. [`heartbeat`] drives [`lease`]
+//! and [`claims`], and [`supervision`] drives [`failover`], [`slow_disk`] and [`health`]. [`digests`] and [`memory`] find a
 //! wrong tree, and [`divergence`] decides whose it is.
 //!
 //! State belongs to types with private fields, such as `HeldClients`, `Forwarding`, `LearnerSessions`, `SessionExpiry` and
@@ -54,6 +54,7 @@ mod sessions;
 mod settings;
 mod slow_disk;
 mod stall;
+mod supervision;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -107,6 +108,9 @@ pub struct Member {
     /// The clients that wait for the next leader.
     hold: Option<hold::HeldClients>,
     leases: lease::Leases,
+    /// The earliest time of the next warning about a raised session timeout.
+    next_timeout_warning_ms: i64,
+    succession: session_expiry::Succession,
     /// The number of requests so far.
     admitted: u64,
     throttle: ConnectionThrottle,
@@ -152,6 +156,8 @@ struct Quorum {
     reports: voter_reports::VoterReports,
     disk: slow_disk::DiskLag,
     vitals: health::Vitals,
+    /// When the core last refused packets. The silence of its peers counts from then at the earliest.
+    reading_since_ms: i64,
     /// The leader of the next role, if it is known without an election.
     successor: Option<ServerId>,
     /// The last TRUNC was impossible, so the leader is asked for a snapshot.
@@ -182,10 +188,11 @@ impl Quorum {
                 markers.state.as_ref().and_then(|it| it.disputed).filter(|_| loss.is_none()),
             ),
             healing: healing::Healing::new(markers, loss, tree, &membership),
-            failover: Default::default(),
+            failover: failover::Failover::new(membership.me(), settings.health),
             reports: voter_reports::VoterReports::new(settings.health),
             disk: Default::default(),
-            vitals: Default::default(),
+            vitals: health::Vitals::new(membership.me(), settings.health, settings.times.sync_ms),
+            reading_since_ms: 0,
             membership,
             successor: None,
             wants_snapshot: false,
@@ -225,6 +232,8 @@ impl Member {
             pending: Default::default(),
             hold: None,
             leases: Default::default(),
+            next_timeout_warning_ms: 0,
+            succession: Default::default(),
             admitted: 0,
             is_partial,
             is_tree_ahead: false,
@@ -247,7 +256,12 @@ impl Member {
     }
 
     /// Takes one step, and appends to `out` what the driver must do.
-    pub fn handle(&mut self, now: Now, input: Input, shared: &impl SharedTree, out: &mut Vec<Output>) {
+    pub fn handle(&mut self, mut now: Now, input: Input, shared: &impl SharedTree, out: &mut Vec<Output>) {
+        if !matches!(input, Input::Timeout) {
+            // An overdue heartbeat shows a pause that the driver's timer has not noticed yet.
+            now.read_until_ms = now.read_until_ms.min(self.next_heartbeat_ms.unwrap_or(i64::MAX));
+        }
+
         let mut step = Step { member: self, now, shared, out };
         match input {
             Input::JobDone(Done::Saved | Done::Oracle(_)) => {

@@ -1,6 +1,7 @@
 //! Admission of what this server's clients submit. The rules are the same in every role; what is admitted is then
 //! prepared, forwarded or, without a leader, refused.
 
+use super::lifecycle::REPORT_INTERVAL_MS;
 use super::pending::Requester;
 use super::propose::Batch;
 use super::{Mode, Process, SharedTree, Step};
@@ -32,7 +33,6 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
         match self.member.mode() {
-            _ if self.member.is_withdrawn() => self.refuse_clients(submissions, CloseReason::NotServing),
             Mode::Leading if !self.member.settings.leader_serves => {
                 self.refuse_clients(submissions, CloseReason::NotServing)
             }
@@ -83,7 +83,8 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// Returns the write that a submission needs, unless it was answered or refused here.
-    fn admit(&mut self, Submission { connection, what }: Submission, since_us: i64) -> Option<Write> {
+    fn admit(&mut self, Submission { connection, mut what }: Submission, since_us: i64) -> Option<Write> {
+        self.raise_short_timeout(&mut what);
         if !self.passes_throttle(&what) {
             self.disconnect(connection, CloseReason::Throttled);
             return None;
@@ -108,6 +109,34 @@ impl<S: SharedTree> Step<'_, S> {
             }
         }
         None
+    }
+
+    /// A lease that runs out while its proof is on the way would let no reply through. An existing session gets no more
+    /// than the timeout that the next leader will find in the tree.
+    fn raise_short_timeout(&mut self, what: &mut Wanted) {
+        let (timeout_ms, existing) = match what {
+            Wanted::Write { .. } => return,
+            Wanted::NewSession { timeout_ms } => (timeout_ms, None),
+            Wanted::Resume { session, timeout_ms, .. } => (timeout_ms, Some(*session)),
+        };
+        let limit_ms = match existing.filter(|session| !self.member.engine.is_local(*session)) {
+            Some(session) => self.member.engine.sessions.first_timeout_ms(session).unwrap_or(0),
+            None => self.member.settings.session_timeout_max_ms,
+        };
+        let granted_ms = self.member.leases.timeout_min_ms().min(limit_ms.into()) as i32;
+        if granted_ms <= *timeout_ms {
+            return;
+        }
+
+        if self.now.ms() >= self.member.next_timeout_warning_ms {
+            self.member.next_timeout_warning_ms = self.now.ms() + REPORT_INTERVAL_MS;
+            tracing::warn!(
+                requested_ms = *timeout_ms,
+                granted_ms,
+                "granting a longer session timeout, because the round trip between the members is long"
+            );
+        }
+        *timeout_ms = granted_ms;
     }
 
     /// The connection throttle (`ZooKeeperServer.processConnectRequest`). It applies to handshakes only.

@@ -8,14 +8,13 @@
 use super::claims::{Claims, Rounds};
 use super::containers::ContainerManager;
 use super::dial::Dial;
-use super::failover::Silence;
 use super::forward::Forwarding;
+use super::heartbeat::LeaderNews;
 use super::memory::Rebuild;
 use super::session_expiry::SessionExpiry;
 use super::sessions::LearnerSessions;
 use super::sync::LearnerLinks;
 use super::{Mode, Now, Settings, earliest};
-use crate::consensus::extension::LeaderReport;
 use crate::consensus::zab::{History, Leader, Learner, LinkId, ServerId};
 use crate::disk::Epochs;
 use crate::state::tree::Tree;
@@ -162,15 +161,14 @@ pub(super) struct Learning {
     pub stage: Stage,
     pub forwarding: Forwarding,
     pub sessions: LearnerSessions,
-    /// When the leader's last packet arrived.
+    /// The earliest time at which the leader's last packet may have arrived.
     pub contact_ms: i64,
     pub connected_ms: i64,
     /// Both ends of the link have announced the extension.
     pub has_extension: bool,
     /// The leader has announced that it prepares the writes of ClickHouse Keeper.
     pub has_keeper_writes: bool,
-    pub report: LeaderReport,
-    pub silence: Silence,
+    pub news: LeaderNews,
     /// Until when a shutdown waits for the forwarded requests.
     pub drain_until_ms: i64,
     /// The observers of a follower.

@@ -2,16 +2,21 @@
 //! local ones. The work is done in bounded steps, so that client requests run in between.
 
 mod log;
+mod succession;
 mod sweep;
 
+pub(super) use succession::Succession;
 pub(super) use sweep::{LocalExpiry, SessionExpiry};
 
 use super::propose::Batch;
 use super::role::{Leading, Phase};
 use super::{SharedTree, Step};
+use crate::consensus::extension::{Extension, Field, SESSIONS_MAX};
+use crate::consensus::zab::LEADER;
 use crate::reactor::CloseReason;
 use crate::telemetry::metrics;
 use crate::wire::proto::OpCode;
+use crate::wire::proto::session::SessionId;
 
 /// The bytes of records after which no more sessions are closed in one step.
 const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -60,16 +65,59 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
+    /// A leader steps down. Silence counts up to the last time at which it had a quorum.
+    pub(super) fn record_silences(&mut self) {
+        let member = &mut *self.member;
+        let Some(leading) = member.role.leading().filter(|_| member.is_in_epoch()) else { return };
+
+        let mut silences = Vec::from_iter(member.engine.sessions.unconnected().map(|(id, touched_ms)| {
+            let renewed_ms = leading.claims.renewed_ms(id).max(member.succession.renewed_ms(id, self.now.ms()));
+            (id, leading.rounds.confirmed_ms() - touched_ms.max(renewed_ms.unwrap_or(i64::MIN)))
+        }));
+        // This leaves out the sessions that learners keep alive.
+        silences.retain(|(_, silence_ms)| *silence_ms > member.settings.health.heartbeat_ms);
+        silences.sort_unstable();
+
+        member.succession.set_legacy(member.epoch(), silences);
+    }
+
+    /// This member begins to serve. If it led the last epoch, the new leader gets its record.
+    pub(super) fn pass_on_silences(&mut self) {
+        let silences = self.member.succession.take_legacy(self.member.epoch());
+        let epoch = self.member.epoch() - 1;
+
+        for sessions in silences.chunks(SESSIONS_MAX / 2) {
+            match self.member.role.learning().map(|learning| learning.has_extension) {
+                None => self.inherit_silences(epoch, sessions),
+                Some(true) => {
+                    self.send(LEADER, Extension(vec![Field::Silences { epoch, sessions: sessions.into() }]).packet())
+                }
+                Some(false) => {}
+            }
+        }
+    }
+
+    pub(super) fn inherit_silences(&mut self, epoch: i64, silences: &[(SessionId, i64)]) {
+        let member = &mut *self.member;
+        if epoch == member.epoch() - 1 {
+            let since_ms = member.status.serving_since_ms;
+            member.succession.inherit(epoch, silences, &mut member.engine.sessions, since_ms, self.now.ms());
+        }
+    }
+
     /// Marking a session as closing and proposing its close are one step. So a client that is told that its session
     /// has expired finds the deletion of its nodes pending, and a session of a later batch may still be resumed.
     fn close_expired_sessions(&mut self) {
         let (shared, batch_max) = (self.shared, self.member.settings.expiry_batch_max);
         let is_full = |batch: &Batch| batch.len() >= batch_max || batch.bytes() >= BATCH_BYTES_MAX;
         let (mut batch, mut expired) = (Batch::new(std::iter::empty(), self.now.us), Vec::new());
+        let now_ms = self.now.ms();
         let times = shared.read_timed(|tree| {
             while !is_full(&batch)
                 && let Leading { phase: Phase::Serving(cleanup), claims, .. } = self.member.role.as_leader()
-                && let Some((session, has_timed_out)) = cleanup.sessions.next(&mut self.member.engine.sessions, claims)
+                && let renewed_ms = (|id| claims.renewed_ms(id).max(self.member.succession.renewed_ms(id, now_ms)))
+                && let Some((session, has_timed_out)) =
+                    cleanup.sessions.next(&mut self.member.engine.sessions, renewed_ms)
             {
                 expired.extend(has_timed_out.then_some(session));
                 self.prepare_own(tree, &mut batch, session, OpCode::CLOSE_SESSION, &[]);

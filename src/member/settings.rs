@@ -52,6 +52,8 @@ pub struct Settings {
     pub field_max: usize,
     pub times: Times,
     pub health: HealthTimes,
+    /// `maxSessionTimeout`: a distant member raises a short session timeout at most to this.
+    pub session_timeout_max_ms: i32,
     /// Whether the peer extension is announced. Only simulated members lack it, as stand-ins for Apache ZooKeeper.
     pub has_extension: bool,
     /// Whether the extension includes cumulative ACKs and COMMITs. The simulator turns this off to model older releases.
@@ -138,6 +140,7 @@ impl Settings {
             field_max: size(config.jute_max_buffer).saturating_add(size(config.jute_extra_size)),
             times,
             health: HealthTimes::new(config, times),
+            session_timeout_max_ms: config.max_session_timeout_ms,
             has_extension: true,
             is_cumulative: true,
             check_interval_ms: (tick_ms / 4).clamp(5, 500),

@@ -1,8 +1,9 @@
 //! What the other voters report on the election port. The reports are the pre-vote against a silent leader, show a
 //! member that the ensemble goes on without it, and test the election links before an election needs them.
 
+use super::Now;
 use super::settings::HealthTimes;
-use crate::consensus::extension::{Extension, VoterReport};
+use crate::consensus::extension::{Extension, PreVote, VoterReport};
 use crate::consensus::zab::ServerId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +18,15 @@ pub(super) struct VoterReports {
     received: BTreeMap<ServerId, (VoterReport, i64)>,
     /// For each voter that is known to run: since when its election link has not been seen to work both ways.
     unproven_since_ms: BTreeMap<ServerId, i64>,
-    sent: (VoterReport, i64),
+    /// The questions and answers in the last report of each voter.
+    pre_votes: BTreeMap<ServerId, Option<PreVote>>,
+    sent: (Extension, i64),
 }
 
 impl VoterReports {
     pub fn new(times: HealthTimes) -> Self {
-        let (recipients, received, unproven_since_ms, sent) = Default::default();
-        VoterReports { times, recipients, received, unproven_since_ms, sent }
+        let (recipients, received, unproven_since_ms, pre_votes, sent) = Default::default();
+        VoterReports { times, recipients, received, unproven_since_ms, pre_votes, sent }
     }
 
     /// A notification of a listed member has arrived. Without the extension, another program has taken its place.
@@ -31,6 +34,7 @@ impl VoterReports {
         let Some(extension) = extension else {
             self.recipients.remove(&from);
             self.received.remove(&from);
+            self.pre_votes.remove(&from);
             return;
         };
         let Some(report) = extension.voter_report() else { return };
@@ -38,6 +42,22 @@ impl VoterReports {
             self.unproven_since_ms.entry(from).and_modify(|since_ms| *since_ms = now_ms);
         }
         self.received.insert(from, (report.clone(), now_ms));
+        self.pre_votes.insert(from, extension.pre_vote().cloned());
+    }
+
+    /// The open questions of the other voters.
+    pub fn questions(&self) -> Vec<(ServerId, i64)> {
+        self.pre_votes.iter().filter_map(|(id, pre_vote)| Some((*id, pre_vote.as_ref()?.question?))).collect()
+    }
+
+    /// The voters whose last report answers this member's question. Release 1.0.0 knows no questions, so any later
+    /// report of such a voter counts.
+    pub fn answering(&self, me: ServerId, asked_ms: i64) -> impl Iterator<Item = ServerId> {
+        let answers = move |id: &ServerId| match &self.pre_votes[id] {
+            Some(pre_vote) => pre_vote.answers.contains(&(me, asked_ms)),
+            None => self.received[id].1 > asked_ms,
+        };
+        self.pre_votes.keys().copied().filter(answers)
     }
 
     pub fn add_recipient(&mut self, id: ServerId) {
@@ -78,15 +98,15 @@ impl VoterReports {
 
     /// The running voters to which the election link is broken, and whether the links to all running voters, at least
     /// two, are failing.
-    pub fn broken_links(&self, now_ms: i64) -> (Vec<ServerId>, bool) {
-        let older = |ms| self.unproven_since_ms.iter().filter(move |(_, since_ms)| now_ms - **since_ms >= ms);
+    pub fn broken_links(&self, now: Now) -> (Vec<ServerId>, bool) {
+        let older = |ms| self.unproven_since_ms.iter().filter(move |(_, since_ms)| now.silence_ms(**since_ms) >= ms);
         // Links that break together reach the limit a moment apart.
         let are_all = older(2 * self.times.unit_ms).count() == self.unproven_since_ms.len().max(2);
         (older(self.times.sick_after_ms()).map(|(id, _)| *id).collect(), are_all)
     }
 
     /// The members to which this report is due: it is sent when it changes, and regularly.
-    pub fn take_due(&mut self, report: &VoterReport, now_ms: i64) -> Vec<ServerId> {
+    pub fn take_due(&mut self, report: &Extension, now_ms: i64) -> Vec<ServerId> {
         if *report == self.sent.0 && now_ms - self.sent.1 < self.times.unit_ms / 2 {
             return Vec::new();
         }

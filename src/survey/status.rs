@@ -185,7 +185,8 @@ impl MemberStatus {
         self.causes = causes.filter(|cause| *cause != Cause::ElectionPort || self.state != "down").collect();
         self.is_synced = self.healthy && !is_withdrawn;
         self.healthy = self.is_synced && self.causes.is_empty();
-        let texts = self.causes.iter().map(|cause| cause.text()).chain(is_withdrawn.then_some("it serves no clients"));
+        let texts =
+            self.causes.iter().map(|cause| cause.text()).chain(is_withdrawn.then_some("it is behind the ensemble"));
         let texts = Vec::from_iter(texts.chain(self.problem.as_deref()));
         self.problem = (!texts.is_empty()).then(|| texts.join("; "));
         self

@@ -104,7 +104,7 @@ impl History {
         self.recent.partition_point(|(zxid, _)| *zxid <= last)
     }
 
-    fn may_apply_ahead(&self) -> bool {
+    pub(super) fn may_apply_ahead(&self) -> bool {
         let unlogged = || self.recent.len() - self.retained_until(self.logged);
         self.applies_ahead && self.recent_bytes + unlogged() * OVERHEAD <= self.recent_bytes_max + LAG_MAX
     }

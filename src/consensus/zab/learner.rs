@@ -620,10 +620,12 @@ impl Learner {
         }
     }
 
-    /// Ends the role if this server's disk hangs. The leader cannot detect that on an observer, which sends no ACKs.
+    /// Ends the role if this server's disk hangs. An observer sends no ACKs, so it stays for as long as it can apply
+    /// transactions ahead of its log.
     pub fn watch_disk(&mut self, now_ms: i64, out: &mut Vec<Output>) {
         let stuck = self.history.stuck(now_ms, self.times.sync_ms);
-        if let Some(logged) = stuck.filter(|_| self.phase == Phase::Broadcast) {
+        let can_continue = self.observer && self.history.may_apply_ahead() && self.activations.is_empty();
+        if let Some(logged) = stuck.filter(|_| self.phase == Phase::Broadcast && !can_continue) {
             out.push(Output::End(format!(
                 "the transaction log is stalled: nothing after {logged} was fsynced within syncLimit; check the disk"
             )));

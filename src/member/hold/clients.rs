@@ -1,8 +1,9 @@
 //! The state of held connections: their deadlines, their unanswered requests, and the results that wait for a commit.
 
+use crate::member::lease::Leases;
 use crate::member::pending::{Pending, Requester, Work};
 use crate::mutant::{self, Mutant};
-use crate::reactor::{Delivery, Item, Submission};
+use crate::reactor::{Delivery, Item, Submission, Wanted};
 use crate::state::engine::{Connected, ConnectionKey};
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{OpCode, Zxid};
@@ -43,6 +44,8 @@ pub(in crate::member) struct HeldClients {
     position: Position,
     /// When each connection is closed; the earliest is last.
     connections: Vec<(i64, SessionId, ConnectionKey)>,
+    /// The connections that wait for a new session, with the timeout that each has negotiated.
+    handshakes: HashMap<ConnectionKey, i32>,
     /// The requests without a transaction, for each session in their order.
     requests: HashMap<SessionId, VecDeque<Request>>,
     /// The results of the transactions since the hold began, in zxid order.
@@ -68,18 +71,30 @@ struct Results {
 }
 
 impl HeldClients {
-    /// `contact_ms` is this member's last contact with a leader.
+    /// `stock_contact_ms` is the last contact with the leader, if that lacks the extension.
     pub(super) fn new(
         position: Position,
         sessions: impl Iterator<Item = Connected>,
-        contact_ms: i64,
+        leases: &Leases,
+        stock_contact_ms: Option<i64>,
         now_ms: i64,
     ) -> Self {
-        let until_ms =
-            |it: &Connected| if it.has_moved || !it.is_answered { now_ms } else { deadline_ms(contact_ms, it) };
+        let until_ms = |it: &Connected| match leases.close_ms(it.id) {
+            Some(close_ms) if it.is_answered && !it.has_moved => deadline_ms(it, close_ms, stock_contact_ms),
+            _ => now_ms,
+        };
         let mut connections = Vec::from_iter(sessions.map(|it| (until_ms(&it), it.id, it.connection)));
         connections.sort_unstable_by(|left, right| right.cmp(left));
-        HeldClients { position, connections, requests: HashMap::new(), results: Vec::new(), result_bytes: 0 }
+
+        let (handshakes, requests, results) = Default::default();
+        HeldClients { position, connections, handshakes, requests, results, result_bytes: 0 }
+    }
+
+    /// Keeps a request for a new session that was accepted before the leader was lost. It has no session id meanwhile.
+    pub(super) fn push_handshake(&mut self, connection: ConnectionKey, timeout_ms: i32, now_ms: i64) {
+        let entry = (now_ms + i64::from(timeout_ms) / 3, 0, connection);
+        self.connections.insert(self.connections.partition_point(|other| *other > entry), entry);
+        self.handshakes.insert(connection, timeout_ms);
     }
 
     pub fn deadline(&self) -> Option<i64> {
@@ -158,7 +173,13 @@ impl HeldClients {
         mut has_session: impl FnMut(SessionId, ConnectionKey) -> bool,
     ) -> Release {
         let (mut closed, mut waiting, mut resumed) = (Vec::new(), Vec::new(), 0);
+        let mut resubmitted = Vec::new();
         for (_, session, connection) in self.connections {
+            if let Some(timeout_ms) = self.handshakes.remove(&connection) {
+                resubmitted.push(Submission { connection, what: Wanted::NewSession { timeout_ms } });
+                continue;
+            }
+
             let requests = self.requests.remove(&session).unwrap_or_default();
             let may_be_in_flight =
                 epoch == self.position.epoch && requests.iter().any(|request| request.after.is_some());
@@ -170,25 +191,32 @@ impl HeldClients {
             }
         }
         waiting.sort_unstable_by_key(|(_, requester)| requester.order);
+        resubmitted.extend(waiting.into_iter().map(|(session, requester)| requester.into_submission(session)));
+
         let deliveries = self.results.into_iter().flat_map(|results| (0..).zip(results.deliveries));
         Release {
             deliveries: deliveries.filter(|(_, delivery)| !delivery.items.is_empty()).collect(),
             closed,
             resumed,
-            resubmitted: waiting.into_iter().map(|(session, requester)| requester.into_submission(session)).collect(),
+            resubmitted,
             position: self.position,
         }
     }
 }
 
-/// When a held connection is closed (F2).
-fn deadline_ms(contact_ms: i64, session: &Connected) -> i64 {
+/// When a held connection is closed (F2): with its lease, or when its session could expire.
+fn deadline_ms(session: &Connected, lease_close_ms: i64, stock_contact_ms: Option<i64>) -> i64 {
     let timeout_ms = i64::from(session.timeout_ms);
     if mutant::is(Mutant::HeldPastExpiry) {
-        return contact_ms + 4 * timeout_ms;
+        return lease_close_ms + 4 * timeout_ms;
     }
-    let may_expire_ms = session.reported_ms.unwrap_or(session.heard_ms) + timeout_ms;
-    // By then the client has given up on this connection, and what still arrives on it is out of date.
-    let gives_up_ms = session.heard_ms + timeout_ms * 2 / 3;
-    (contact_ms + timeout_ms / 3).min(may_expire_ms).min(gives_up_ms)
+
+    lease_close_ms.min(match stock_contact_ms {
+        None => session.heard_ms + timeout_ms,
+        // A stock leader counts from the last ping, which may be a third of the timeout older than the contact. The
+        // client needs another third to reach a member that serves.
+        Some(contact_ms) => {
+            (contact_ms + timeout_ms / 3).min(session.reported_ms.unwrap_or(session.heard_ms) + timeout_ms)
+        }
+    })
 }

@@ -1,7 +1,6 @@
 //! Selects the sessions that expire, a bounded number at a time.
 
 use crate::member::Now;
-use crate::member::claims::Claims;
 use crate::mutant::{self, Mutant};
 use crate::state::engine::SessionTable;
 use crate::state::tree::Tree;
@@ -114,12 +113,16 @@ impl SessionExpiry {
     }
 
     /// The next session to close, and whether it has timed out. Otherwise it is an orphan.
-    pub(super) fn next(&mut self, table: &mut SessionTable, claims: &Claims) -> Option<(SessionId, bool)> {
+    pub(super) fn next(
+        &mut self,
+        table: &mut SessionTable,
+        renewed_ms: impl Fn(SessionId) -> Option<i64>,
+    ) -> Option<(SessionId, bool)> {
         if let Some(orphan) = self.orphans.pop() {
             return Some((orphan, false));
         }
         let cutoff_ms = self.sweep.as_ref()?.cutoff_ms;
-        table.expire_next_unless(cutoff_ms, |id| claims.renewed_ms(id)).map(|session| (session, true))
+        table.expire_next_unless(cutoff_ms, renewed_ms).map(|session| (session, true))
     }
 
     /// The batch ends with the transaction `last`. The pass ends with the first batch that is not full.

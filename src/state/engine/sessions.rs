@@ -65,6 +65,8 @@ impl Touch {
 #[derive(Debug)]
 struct Session {
     timeout_ms: i32,
+    /// The timeout with which the session was created.
+    first_timeout_ms: i32,
     due_ms: i64,
     /// The session's current or last connection.
     connection: Option<ConnectionKey>,
@@ -169,6 +171,7 @@ impl SessionTable {
         let due_ms = self.due_after(now_ms, timeout_ms);
         let session = Session {
             timeout_ms,
+            first_timeout_ms: timeout_ms,
             due_ms,
             connection: None,
             is_connected: false,
@@ -192,6 +195,34 @@ impl SessionTable {
         if let Some(session) = self.sessions.get(&id) {
             session.touch.last_ms.fetch_max(at_ms, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn first_timeout_ms(&self, id: SessionId) -> Option<i32> {
+        self.sessions.get(&id).map(|session| session.first_timeout_ms)
+    }
+
+    /// The timeout of a session whose client is known to be connected to a member other than `member`.
+    pub(crate) fn timeout_elsewhere_ms(&self, id: SessionId, member: u64) -> Option<i32> {
+        self.has_left(id, member).then(|| self.sessions[&id].timeout_ms)
+    }
+
+    /// The sessions without a connection to this server, each with its last touch, in no order.
+    pub(crate) fn unconnected(&self) -> impl Iterator<Item = (SessionId, i64)> {
+        self.sessions.iter().filter(|(_, it)| !it.is_connected).map(|(id, it)| (*id, it.touch.last_ms()))
+    }
+
+    /// Lets a timeout count from `earlier_ms`, if the session has shown no sign of life since it was `tracked_ms`.
+    /// Returns whether that is so.
+    pub(crate) fn backdate(&mut self, id: SessionId, tracked_ms: i64, earlier_ms: i64) -> bool {
+        let is_unused = |it: &&Session| it.connection.is_none() && it.owner.is_none() && !it.touch.is_closing();
+        let Some(session) = self.sessions.get(&id).filter(is_unused).filter(|it| it.touch.last_ms() == tracked_ms)
+        else {
+            return false;
+        };
+
+        session.touch.touch(earlier_ms);
+        self.renew(id);
+        true
     }
 
     /// Binds a session to its connection.

@@ -69,7 +69,7 @@ own! {
         "Audit events that were lost because the audit log was blocked or not writable";
     SICK = "oxkeeper_sick", Gauge, "cause", "1 while this member finds itself sick: disk, link, election_port or pause";
     SICK_PEER = "oxkeeper_sick_peer", Gauge, "finding", "1 for each other member that this one finds sick, as server.N:cause";
-    WITHDRAWN = "oxkeeper_withdrawn", Gauge, "", "1 while this member has a role, but is too far behind to serve clients";
+    WITHDRAWN = "oxkeeper_withdrawn", Gauge, "", "1 while this member has a role, but is too far behind to be ready";
     READ_AGE_SECONDS = "oxkeeper_read_age_seconds", Gauge, "", "Reads show every write that was acknowledged at least this long ago";
     SEQUENCE_NUMBERS_LEFT = "oxkeeper_sequence_numbers_left", Gauge, "",
         "Fewest sequence numbers that any parent has left; 536870912 means at least that many";

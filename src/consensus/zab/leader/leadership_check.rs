@@ -169,8 +169,13 @@ impl Leader {
 
     /// Whether a quorum has answered this round or a later one, and this server has not designated another leader.
     pub(crate) fn has_led_in(&self, round: i64) -> bool {
-        let answered = |link: &Link| !link.observer && link.round >= round;
-        let has = |id| id == self.me || self.links.values().any(|link| link.member == id && answered(link));
+        self.leads_with(|id| self.links[&id].round >= round)
+    }
+
+    /// Whether this server and the followers on these links are a quorum, and it has not designated another leader.
+    pub(crate) fn leads_with(&self, is_included: impl Fn(LinkId) -> bool) -> bool {
+        let followers = || self.links.iter().filter(|(id, link)| !link.observer && is_included(**id));
+        let has = |member| member == self.me || followers().any(|(_, link)| link.member == member);
         self.retired.is_none() && self.active.voters.decide(self.granted_alone(), has)
     }
 }

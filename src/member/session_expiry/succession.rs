@@ -1,0 +1,85 @@
+//! Keeps an early election from changing when sessions expire. Must not depend on `Member`.
+//!
+//! Not sooner: clients may wait on the deposed leader, which Apache ZooKeeper would have kept for `syncLimit`. So the
+//! timeouts start when that time is up, or when that server has rejoined.
+//!
+//! Not much later: a leader that rejoins tells its successor for how long the unused sessions had been silent. Their
+//! timeouts continue, so repeated elections do not keep a dead client's locks. Every lease of its epoch came from that
+//! leader, so none outlasts these timeouts.
+
+use crate::consensus::extension::Leadership;
+use crate::consensus::zab::ServerId;
+use crate::mutant::{self, Mutant};
+use crate::state::engine::SessionTable;
+use crate::wire::proto::session::SessionId;
+use hashbrown::HashSet;
+use std::collections::BTreeMap;
+
+struct Deposed {
+    epoch: i64,
+    /// When `syncLimit` would have ended its leadership.
+    limit_ms: i64,
+    rejoined_ms: Option<i64>,
+}
+
+#[derive(Default)]
+pub(in crate::member) struct Succession {
+    deposed: BTreeMap<ServerId, Deposed>,
+    /// The epoch that this server has just led, and the silence of its unused sessions.
+    legacy: Option<(i64, Vec<(SessionId, i64)>)>,
+    /// On a leader: the sessions whose timeouts continue from the last epoch.
+    continued: HashSet<SessionId>,
+}
+
+impl Succession {
+    pub fn deposed(&mut self, Leadership { leader, epoch }: Leadership, limit_ms: i64) {
+        self.deposed.insert(leader, Deposed { epoch, limit_ms, rejoined_ms: None });
+    }
+
+    /// These members serve in `epoch`.
+    pub fn note_live(&mut self, live: &[ServerId], epoch: i64, now_ms: i64) {
+        for (_, deposed) in self.deposed.iter_mut().filter(|(id, it)| it.epoch < epoch && live.contains(id)) {
+            deposed.rejoined_ms.get_or_insert(now_ms);
+        }
+    }
+
+    /// The time from which the timeout of a session counts at the earliest.
+    pub fn renewed_ms(&self, session: SessionId, now_ms: i64) -> Option<i64> {
+        let relevant =
+            self.deposed.values().filter(|it| it.rejoined_ms.is_none() || !self.continued.contains(&session));
+        relevant.map(|it| it.limit_ms.min(it.rejoined_ms.unwrap_or(now_ms))).max()
+    }
+
+    /// This server has stopped leading `epoch`.
+    pub(super) fn set_legacy(&mut self, epoch: i64, silences: Vec<(SessionId, i64)>) {
+        self.legacy = Some((epoch, silences));
+        self.continued = HashSet::new();
+    }
+
+    /// This server begins to serve in `epoch`. After an epoch in between, its record is out of date.
+    pub(super) fn take_legacy(&mut self, epoch: i64) -> Vec<(SessionId, i64)> {
+        self.legacy.take().filter(|(led, _)| led + 1 == epoch).map(|(_, silences)| silences).unwrap_or_default()
+    }
+
+    /// On the leader that has served since `since_ms`: its predecessor, which led `epoch`, has rejoined.
+    pub(super) fn inherit(
+        &mut self,
+        epoch: i64,
+        silences: &[(SessionId, i64)],
+        table: &mut SessionTable,
+        since_ms: i64,
+        now_ms: i64,
+    ) {
+        // After any other election, Apache ZooKeeper restarts the timeouts too.
+        let Some(deposed) = self.deposed.values_mut().find(|it| it.epoch == epoch && now_ms < it.limit_ms) else {
+            return;
+        };
+        deposed.rejoined_ms.get_or_insert(now_ms);
+
+        for (session, silence_ms) in silences.iter().filter(|_| !mutant::is(Mutant::ElectionRestartsTimeouts)) {
+            if table.backdate(*session, since_ms, since_ms - silence_ms) {
+                self.continued.insert(*session);
+            }
+        }
+    }
+}
