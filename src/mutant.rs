@@ -97,6 +97,7 @@ mutants! {
     SnapshotAfterElection = "a replaced leader with uncommitted proposals gets a snapshot in place of a TRUNC",
     LagDisconnects = "a member that is behind disconnects its clients, although their leases run",
     ElectionRestartsTimeouts = "every early election gives a dead client's session a new timeout",
+    WritesNotPaced = "a leader proposes writes however long they queue on its links",
 }
 
 #[cfg(any(test, feature = "simulation"))]

@@ -10,6 +10,7 @@ use crate::consensus::extension::{self, Field};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, ServerId, kind};
 use crate::disk::EpochFile;
 use crate::wire::jute::Reader;
+use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 
@@ -60,6 +61,7 @@ impl<S: SharedTree> Step<'_, S> {
         match &mut self.member.role {
             Role::Leading(leading) => {
                 leading.leader.closed(link);
+                leading.admission.forget(link);
                 leading.claims.remove(|(of, _)| of == link, &self.member.engine.sessions);
             }
             role => {
@@ -95,7 +97,7 @@ impl<S: SharedTree> Step<'_, S> {
         })
     }
 
-    pub(super) fn packets(&mut self, link: LinkId, packets: Vec<Packet>) {
+    pub(super) fn packets(&mut self, link: LinkId, mut packets: Vec<Packet>) {
         if self.member.role.learning().is_some_and(|learning| learning.link == link) {
             return self.packets_from_leader(packets);
         }
@@ -103,11 +105,20 @@ impl<S: SharedTree> Step<'_, S> {
         if let Role::Leading(leading) = &mut self.member.role {
             let voter = leading.leader.member(link).filter(|_| leading.leader.votes(link));
             leading.contacts_ms.extend(voter.map(|id| (id, self.now.ms())));
+
+            if leading.leader.serving_links().any(|serving| serving == link) {
+                // A session must not expire while its client waits to resume it.
+                for session in packets.iter().filter_map(revalidated_session) {
+                    self.member.engine.sessions.touch_no_earlier(session, self.now.ms());
+                }
+                let offer = |packet| leading.admission.offer_forwarded(link, packet, self.now.ms());
+                packets = packets.into_iter().filter_map(offer).collect();
+            }
         }
         self.packets_from_learner(link, packets);
     }
 
-    fn packets_from_learner(&mut self, link: LinkId, packets: Vec<Packet>) {
+    pub(super) fn packets_from_learner(&mut self, link: LinkId, packets: Vec<Packet>) {
         let is_write = |packet: &Packet| packet.requested_op().is_some_and(|op| op != OpCode::SYNC);
         let mut writes = Vec::with_capacity(packets.iter().filter(|packet| is_write(packet)).count());
         let mut packets = packets.into_iter().peekable();
@@ -398,6 +409,10 @@ impl<S: SharedTree> Step<'_, S> {
         self.emit(Output::Append { zxid, record: record.clone(), since_us: self.now.us });
         self.member.pending.push(Pending::proposal(zxid, record));
     }
+}
+
+fn revalidated_session(packet: &Packet) -> Option<SessionId> {
+    Reader::unlimited(packet.data.as_deref().filter(|_| packet.kind == kind::REVALIDATE)?).long().ok()
 }
 
 /// Whether `packet` acknowledges a transaction, and `next` a later one of the same epoch.

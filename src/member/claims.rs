@@ -3,6 +3,7 @@
 //! A claimed session lives for a whole timeout after its learner's last heartbeat. A later leader begins after the last
 //! confirmed round of pings, and gives every session a whole timeout too.
 
+use super::admission::{Mark, Window};
 use crate::consensus::extension::{ClaimantId, Heartbeat};
 use crate::consensus::zab::{Leader, LinkId};
 use crate::mutant::{self, Mutant};
@@ -31,9 +32,16 @@ struct Claimant {
 pub(super) struct Claims(BTreeMap<ClaimantId, Claimant>);
 
 impl Claims {
-    /// Returns the sessions that have ended.
-    pub fn claim(&mut self, by: ClaimantId, mut sessions: Vec<SessionId>, table: &SessionTable) -> Vec<SessionId> {
-        let alive = sessions.extract_if(.., |session| table.standing(*session) == Standing::Alive);
+    /// Returns the sessions that have ended. The creation of the `new` ones has not been admitted yet.
+    pub fn claim(
+        &mut self,
+        by: ClaimantId,
+        mut sessions: Vec<SessionId>,
+        table: &SessionTable,
+        new: &HashSet<SessionId>,
+    ) -> Vec<SessionId> {
+        let alive =
+            sessions.extract_if(.., |session| table.standing(*session) == Standing::Alive || new.contains(session));
         self.0.entry(by).or_default().sessions.extend(alive);
         sessions
     }
@@ -100,7 +108,7 @@ impl Claims {
 
 /// The rounds of pings that a leader sends with its heartbeats. Followers without the extension answer them too.
 pub(super) struct Rounds {
-    unconfirmed: VecDeque<(i64, i64)>,
+    unconfirmed: VecDeque<(i64, Mark)>,
     answered_ms: i64,
     confirmed_ms: i64,
 }
@@ -111,18 +119,22 @@ impl Rounds {
         Rounds { unconfirmed: VecDeque::new(), answered_ms: elected_ms, confirmed_ms: elected_ms }
     }
 
-    pub fn sent(&mut self, round: i64, now_ms: i64) {
+    pub fn sent(&mut self, round: i64, mark: Mark) {
         if self.unconfirmed.len() < ROUNDS_MAX {
-            self.unconfirmed.push_back((round, now_ms));
+            self.unconfirmed.push_back((round, mark));
         }
     }
 
     /// When the newest round was sent that a quorum has answered since the last call.
-    pub fn take_answered(&mut self, leader: &Leader) -> Option<i64> {
+    pub fn take_answered(&mut self, leader: &Leader, window: &mut Window, now_ms: i64) -> Option<i64> {
         let is_answered = |round| leader.has_led_in(round) || mutant::is(Mutant::LeaseWithoutQuorum);
-        (_, self.answered_ms) =
-            std::iter::from_fn(|| self.unconfirmed.pop_front_if(|(round, _)| is_answered(*round))).last()?;
+        let mut sent_ms = None;
+        while let Some((_, mark)) = self.unconfirmed.pop_front_if(|(round, _)| is_answered(*round)) {
+            window.answered(mark, now_ms);
+            sent_ms = Some(mark.sent_ms);
+        }
 
+        self.answered_ms = sent_ms?;
         self.confirm(self.answered_ms);
         Some(self.answered_ms)
     }

@@ -214,7 +214,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn ping_quorum(&mut self) {
         let (leading, mut out) = (self.member.role.as_leader(), Vec::new());
-        leading.rounds.sent(leading.leader.send_round(&mut out), self.now.ms());
+        leading.rounds.sent(leading.leader.send_round(&mut out), leading.admission.window.mark(self.now.ms()));
         self.perform(out);
         self.confirm_rounds();
     }
@@ -222,7 +222,8 @@ impl<S: SharedTree> Step<'_, S> {
     /// On a leader: a round that a quorum has answered is the proof for its own clients.
     pub(super) fn confirm_rounds(&mut self) {
         let leading = self.member.role.as_leader();
-        if let Some(at_ms) = leading.rounds.take_answered(&leading.leader) {
+        if let Some(at_ms) = leading.rounds.take_answered(&leading.leader, &mut leading.admission.window, self.now.ms())
+        {
             self.member.leases.prove(leading.leader.history().decided(), Proof { sent_ms: at_ms, at_ms });
         }
     }
@@ -308,7 +309,8 @@ impl<S: SharedTree> Step<'_, S> {
                 Field::LeaderTimeout(ms) => leading.claims.set_needed_leader_timeout(by, ms),
                 Field::Releases(released) => leading.claims.release(by, &released),
                 Field::Claims(claimed) => {
-                    let ended = leading.claims.claim(by, claimed, sessions);
+                    let new = leading.admission.new_sessions(link).collect();
+                    let ended = leading.claims.claim(by, claimed, sessions, &new);
                     answer.extend((!ended.is_empty()).then_some(Field::Refusals(ended)));
                 }
                 Field::Heartbeat(heartbeat) => {

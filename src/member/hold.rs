@@ -61,7 +61,14 @@ impl<S: SharedTree> Step<'_, S> {
         unfinished
             .into_iter()
             .for_each(|(session, connection)| self.drop_client(session, connection, CloseReason::OutcomeUnknown));
+        let mut unadmitted = Vec::new();
         if let Role::Leading(leading) = &mut self.member.role {
+            for submission in leading.admission.take_own() {
+                match submission.what {
+                    Wanted::NewSession { timeout_ms } => handshakes.push((submission.connection, timeout_ms)),
+                    _ => unadmitted.push(submission),
+                }
+            }
             leading.leader.take_waiting_clients().into_iter().for_each(|client| self.refuse_session(client, false));
         }
 
@@ -83,6 +90,9 @@ impl<S: SharedTree> Step<'_, S> {
             }
         }
         self.member.hold = Some(hold);
+        let refused = self.hold_requests(unadmitted, self.now.us);
+        self.refuse_clients(refused, CloseReason::NoLeader);
+
         self.shared.write(|_| self.shared.pause_reactors(true));
         self.close_overdue_clients();
     }

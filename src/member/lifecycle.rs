@@ -96,7 +96,7 @@ impl<S: SharedTree> Step<'_, S> {
         let term = quorum.membership.term();
         let leader = Leader::with_safeguards(quorum.me, term, (history, epochs), safeguards, times, now_ms, &mut out);
         let (phase, warn_ms) = (Phase::Establishing, now_ms + times.sync_ms);
-        self.member.role = Role::Leading(Leading::new(leader, phase, warn_ms, self.now));
+        self.member.role = Role::Leading(Leading::new(leader, phase, warn_ms, &self.member.settings, self.now));
         self.review_dispute();
         self.emit(Output::Listen(Some(Port::Quorum)));
         self.publish_status();
@@ -327,6 +327,8 @@ impl<S: SharedTree> Step<'_, S> {
     /// A member first finishes the requests that it has taken, so that its clients know whether they happened. A quorum
     /// then has all transactions of a leader, and elects one of its own at once.
     pub(super) fn shut_down(&mut self) {
+        self.admit_waiting(true);
+
         let now_ms = self.now.ms();
         match &mut self.member.role {
             _ if self.member.process == Process::Draining => {}

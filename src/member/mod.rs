@@ -5,8 +5,8 @@
 //! `simulation` or `disk::procedures`. The server and the simulator are its two drivers; [`io`] has their contract.
 //!
 //! A read enters the core only if a later write of its connection carries it. A write passes through [`requests`], then
-//! [`propose`] on a leader or [`forward`] on a learner, then [`broadcast`], and ends in [`apply`]. A change of role
-//! passes through [`lifecycle`], [`election`] and [`dial`], and then [`sync`] on the leader and [`install`] on the
+//! [`admission`] and [`propose`] on a leader or [`forward`] on a learner, then [`broadcast`], and ends in [`apply`].
+//! A change of role passes through [`lifecycle`], [`election`] and [`dial`], and then [`sync`] on the leader and [`install`] on the
 //! learner. [`healing`] protects the ensemble from members that have lost data. [`hold`] keeps clients
 //! connected between two roles, and [`handover`] is a planned change of the leader. [`heartbeat`] drives [`lease`]
 //! and [`claims`], and [`supervision`] drives [`failover`], [`slow_disk`] and [`health`]. [`digests`] and [`memory`] find a
@@ -15,6 +15,7 @@
 //! State belongs to types with private fields, such as `HeldClients`, `Forwarding`, `LearnerSessions`, `SessionExpiry` and
 //! `Leases`. The methods of [`Step`] connect these types and emit their results.
 
+mod admission;
 mod apply;
 mod barrier;
 mod broadcast;
@@ -377,6 +378,7 @@ impl<S: SharedTree> Step<'_, S> {
             #[cfg(any(test, feature = "simulation"))]
             Input::FalseElection(leader) => self.false_election(leader),
         }
+        self.admit_waiting(false);
         self.end_role_if_due();
         self.measure_disk();
         self.renew_leases();
@@ -443,6 +445,9 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn disconnect_all_clients(&mut self, reason: CloseReason) {
         self.member.generation += 1;
+        if let Role::Leading(leading) = &mut self.member.role {
+            leading.admission.take_own();
+        }
         self.member.engine.sessions.disown_all();
         self.member.engine.local_sessions.disown_all();
         (0..self.member.settings.reactors).for_each(|reactor| self.deliver(reactor, Delivery::close_all(reason)));

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use std::ops::Range;
 
 /// The usual bytes of a record beyond those of its request: header, digest and counter.
-const RECORD_OVERHEAD: usize = 64;
+pub(super) const RECORD_OVERHEAD: usize = 64;
 /// The owner of a session whose client is connected to this server. Other owners are members or links.
 pub(super) const THIS_SERVER: u64 = 0;
 

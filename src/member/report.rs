@@ -18,7 +18,8 @@ impl Member {
 
     /// The requests of this server's clients that wait for a reply.
     pub fn outstanding(&self) -> usize {
-        self.pending.requesters() + self.role.learning().map_or(0, |learning| learning.forwarding.len())
+        let waiting = self.role.leading().map_or(0, |leading| leading.admission.own_count());
+        waiting + self.pending.requesters() + self.role.learning().map_or(0, |learning| learning.forwarding.len())
     }
 
     /// Whether the tree is the snapshot of an incomplete SNAP sync.

@@ -4,6 +4,7 @@
 use super::lifecycle::REPORT_INTERVAL_MS;
 use super::pending::Requester;
 use super::propose::Batch;
+use super::role::{Phase, Role};
 use super::{Mode, Process, SharedTree, Step};
 use crate::mutant::{self, Mutant};
 use crate::policy::throttle::SessionKind;
@@ -40,7 +41,13 @@ impl<S: SharedTree> Step<'_, S> {
                 let refused = self.hold_requests(submissions, since_us);
                 self.refuse_clients(refused, CloseReason::NoLeader);
             }
-            Mode::Standalone | Mode::Leading => self.prepare_requests(since_us, submissions),
+            Mode::Standalone => self.prepare_requests(since_us, submissions),
+            Mode::Leading => {
+                let admission = &mut self.member.role.as_leader().admission;
+                let offer = |submission| admission.offer_own(submission, since_us, self.now.ms());
+                let admitted = submissions.into_iter().filter_map(offer).collect();
+                self.prepare_requests(since_us, admitted);
+            }
             Mode::ReadOnly => submissions.into_iter().for_each(|submission| self.answer_read_only(submission)),
             Mode::Following | Mode::Observing => {
                 let count = submissions.len() as i64;
@@ -55,7 +62,30 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    fn refuse_clients(&mut self, submissions: Vec<Submission>, reason: CloseReason) {
+    /// On a leader: lets waiting requests proceed as far as the window allows, or all if it `is_stopping`. Runs after
+    /// every input.
+    pub(super) fn admit_waiting(&mut self, is_stopping: bool) {
+        while self.member.is_in_epoch()
+            && self.member.ending.is_none()
+            && let Role::Leading(leading) = &mut self.member.role
+        {
+            let is_paced = matches!(leading.phase, Phase::Serving(_)) && !is_stopping;
+            if leading.admission.window.wants_round(!leading.admission.is_empty()) {
+                self.ping_quorum();
+            }
+
+            let now_ms = self.now.ms();
+            let admitted = self.member.role.as_leader().admission.take_while(|it| !is_paced || it.is_open(now_ms));
+            match admitted.since_us {
+                Some(since_us) => self.prepare_requests(since_us, admitted.own),
+                None if admitted.forwarded.is_empty() => return,
+                None => {}
+            }
+            admitted.forwarded.into_iter().for_each(|(link, packets)| self.packets_from_learner(link, packets));
+        }
+    }
+
+    pub(super) fn refuse_clients(&mut self, submissions: Vec<Submission>, reason: CloseReason) {
         let handshakes = submissions.iter().filter(|submission| submission.connects().is_some()).count();
         self.member.metrics.readings.add(metrics::CNXN_CLOSED_WITHOUT_ZK_SERVER_RUNNING, handshakes as i64);
         submissions.into_iter().for_each(|submission| self.disconnect(submission.connection, reason));

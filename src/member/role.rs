@@ -5,6 +5,7 @@
 //!                    \-> Connecting -> Learning -/
 //! ```
 
+use super::admission::{Admission, Window};
 use super::claims::{Claims, Rounds};
 use super::containers::ContainerManager;
 use super::dial::Dial;
@@ -94,10 +95,11 @@ pub(super) struct Leading {
     pub foreign: BTreeMap<ServerId, Zxid>,
     pub claims: Claims,
     pub rounds: Rounds,
+    pub admission: Admission,
 }
 
 impl Leading {
-    pub fn new(leader: Leader, phase: Phase, warn_ms: i64, now: Now) -> Box<Leading> {
+    pub fn new(leader: Leader, phase: Phase, warn_ms: i64, settings: &Settings, now: Now) -> Box<Leading> {
         let (learners, contacts_ms, foreign, claims) = Default::default();
         Box::new(Leading {
             leader,
@@ -108,12 +110,13 @@ impl Leading {
             foreign,
             claims,
             rounds: Rounds::new(now.ms()),
+            admission: Admission::new(Window::new(settings.health)),
         })
     }
 
     pub fn standalone(tree: &Tree, settings: &Settings, now: Now) -> Box<Leading> {
         let phase = Phase::Serving(Cleanup::new(tree, settings, now));
-        Leading::new(Leader::alone(0, tree.zxid()), phase, 0, now)
+        Leading::new(Leader::alone(0, tree.zxid()), phase, 0, settings, now)
     }
 }
 
@@ -266,7 +269,8 @@ impl Role {
     /// `None` unless this server is a leader that accepts writes.
     pub fn cleanup(&mut self) -> Option<&mut Cleanup> {
         let Role::Leading(leading) = self else { return None };
-        if let Phase::Serving(cleanup) = &mut leading.phase { Some(cleanup) } else { None }
+        let Phase::Serving(cleanup) = &mut leading.phase else { return None };
+        (!leading.admission.window.awaits_quorum()).then_some(cleanup)
     }
 
     pub fn learners(&mut self) -> Option<&mut LearnerLinks> {
@@ -297,6 +301,7 @@ impl Role {
             Role::Connecting(_, dial) => earliest([read_only, dial.deadline()]),
             Role::Leading(leading) => {
                 let cleanup = match &leading.phase {
+                    _ if leading.admission.window.awaits_quorum() => None,
                     Phase::Serving(cleanup) => cleanup.deadline(leading.leader.history()),
                     _ => None,
                 };

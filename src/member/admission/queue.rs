@@ -1,0 +1,168 @@
+//! The requests that wait for room in the window. Each client connection and each learner has its own queue, and the
+//! queues take turns, so a flood delays mainly its own source. Must not depend on `Member`.
+
+use super::Window;
+use crate::consensus::zab::{LinkId, Packet, kind};
+use crate::member::forward::ForwardedRequest;
+use crate::member::propose::RECORD_OVERHEAD;
+use crate::reactor::{Submission, Wanted};
+use crate::state::engine::ConnectionKey;
+use crate::wire::proto::OpCode;
+use crate::wire::proto::session::SessionId;
+use std::collections::{BTreeMap, VecDeque};
+
+/// A learner's requests keep their order across sessions, because a Java follower relies on that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Client(ConnectionKey),
+    Learner(LinkId),
+}
+
+enum Request {
+    /// With the time at which it was taken, in microseconds.
+    Own(Submission, i64),
+    Forwarded(LinkId, Packet),
+}
+
+/// About the size of the proposal, or 0 if there is none.
+fn own_bytes(submission: &Submission) -> usize {
+    match &submission.what {
+        Wanted::Resume { .. } | Wanted::Write { op: OpCode::SYNC, .. } => 0,
+        Wanted::Write { body, .. } => body.len() + RECORD_OVERHEAD,
+        Wanted::NewSession { .. } => RECORD_OVERHEAD,
+    }
+}
+
+fn forwarded_bytes(packet: &Packet) -> usize {
+    let is_write = packet.requested_op().is_some_and(|op| op != OpCode::SYNC);
+    packet.data.as_ref().filter(|_| is_write).map_or(0, |data| data.len() + RECORD_OVERHEAD)
+}
+
+/// Requests whose wait has ended.
+#[derive(Default)]
+pub(in crate::member) struct Admitted {
+    pub own: Vec<Submission>,
+    /// When the first of `own` was taken.
+    pub since_us: Option<i64>,
+    pub forwarded: BTreeMap<LinkId, Vec<Packet>>,
+}
+
+pub(in crate::member) struct Admission {
+    pub window: Window,
+    queues: BTreeMap<Source, VecDeque<Request>>,
+    /// The sources that have a queue, in the order of their turns.
+    turns: VecDeque<Source>,
+    own_count: usize,
+}
+
+impl Admission {
+    pub fn new(window: Window) -> Self {
+        Admission { window, queues: BTreeMap::new(), turns: VecDeque::new(), own_count: 0 }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.turns.is_empty()
+    }
+
+    /// The waiting requests of this server's clients.
+    pub fn own_count(&self) -> usize {
+        self.own_count
+    }
+
+    /// Counts a request into the window, unless it must wait.
+    fn try_admit(&mut self, source: Source, bytes: usize, now_ms: i64) -> bool {
+        let passes = match bytes {
+            0 => !self.queues.contains_key(&source),
+            _ => self.is_empty() && self.window.is_open(now_ms),
+        };
+
+        if passes {
+            self.window.add(bytes);
+        }
+        passes
+    }
+
+    fn push(&mut self, source: Source, request: Request) {
+        let queue = self.queues.entry(source).or_default();
+        if queue.is_empty() {
+            self.turns.push_back(source);
+        }
+        queue.push_back(request);
+    }
+
+    /// Returns the request of a client, unless it must wait.
+    pub fn offer_own(&mut self, submission: Submission, since_us: i64, now_ms: i64) -> Option<Submission> {
+        let source = Source::Client(submission.connection);
+        if self.try_admit(source, own_bytes(&submission), now_ms) {
+            return Some(submission);
+        }
+
+        self.own_count += 1;
+        self.push(source, Request::Own(submission, since_us));
+        None
+    }
+
+    /// Returns the packet of a learner, unless it must wait. ACKs, pings and heartbeats never do.
+    pub fn offer_forwarded(&mut self, link: LinkId, packet: Packet, now_ms: i64) -> Option<Packet> {
+        let is_ordered = matches!(packet.kind, kind::REQUEST | kind::REVALIDATE);
+        if !is_ordered || self.try_admit(Source::Learner(link), forwarded_bytes(&packet), now_ms) {
+            return Some(packet);
+        }
+
+        self.push(Source::Learner(link), Request::Forwarded(link, packet));
+        None
+    }
+
+    /// Takes requests in turns, for as long as the window meets the condition.
+    pub fn take_while(&mut self, condition: impl Fn(&Window) -> bool) -> Admitted {
+        let mut admitted = Admitted::default();
+        while let Some(source) = self.turns.pop_front_if(|_| condition(&self.window)) {
+            let queue = self.queues.get_mut(&source).expect("a source with a turn has a queue");
+            match queue.pop_front().expect("empty queues are removed") {
+                Request::Own(submission, since_us) => {
+                    self.window.add(own_bytes(&submission));
+                    self.own_count -= 1;
+                    admitted.own.push(submission);
+                    admitted.since_us.get_or_insert(since_us);
+                }
+                Request::Forwarded(link, packet) => {
+                    self.window.add(forwarded_bytes(&packet));
+                    admitted.forwarded.entry(link).or_default().push(packet);
+                }
+            }
+
+            if queue.is_empty() {
+                self.queues.remove(&source);
+            } else {
+                self.turns.push_back(source);
+            }
+        }
+        admitted
+    }
+
+    /// Takes the requests of this server's clients.
+    pub fn take_own(&mut self) -> Vec<Submission> {
+        self.own_count = 0;
+        self.turns.retain(|source| matches!(source, Source::Learner(_)));
+
+        let queues = self.queues.extract_if(.., |source, _| matches!(source, Source::Client(_)));
+        let requests = queues.flat_map(|(_, queue)| queue);
+        requests.filter_map(|request| if let Request::Own(it, _) = request { Some(it) } else { None }).collect()
+    }
+
+    /// Drops the requests of a closed link, like those that were still in its socket.
+    pub fn forget(&mut self, link: LinkId) {
+        self.queues.remove(&Source::Learner(link));
+        self.turns.retain(|source| *source != Source::Learner(link));
+    }
+
+    /// The sessions whose creation this learner waits for.
+    pub fn new_sessions(&self, link: LinkId) -> impl Iterator<Item = SessionId> {
+        self.queues.get(&Source::Learner(link)).into_iter().flatten().filter_map(|request| match request {
+            Request::Forwarded(_, packet) if packet.requested_op() == Some(OpCode::CREATE_SESSION) => {
+                Some(ForwardedRequest::decode(packet.data.as_deref()?).session)
+            }
+            _ => None,
+        })
+    }
+}
