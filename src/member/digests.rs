@@ -262,7 +262,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn share_fingerprint(&mut self) {
         if self.now.ms() >= self.member.digests.share_ms && !self.has_faulty_tree() {
             self.member.digests.share_ms = self.now.ms() + self.member.settings.times.tick_ms;
-            for link in self.extended_links().into_iter().filter(|link| *link != LEADER) {
+            for link in self.member.extended_links().into_iter().filter(|link| *link != LEADER) {
                 self.send_fingerprint(link);
             }
         }

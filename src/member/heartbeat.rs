@@ -35,6 +35,31 @@ impl Member {
         self.status.epoch_start != Zxid::ZERO
     }
 
+    /// The synchronized peers that have the extension.
+    pub(super) fn extended_links(&self) -> Vec<LinkId> {
+        match &self.role {
+            Role::Leading(leading) => {
+                leading.leader.serving_links().filter(|link| leading.learners.has_extension(*link)).collect()
+            }
+            Role::Learning(learning) if learning.has_extension && self.mode().forwards() => {
+                let observers = learning.learner.observers().map(|(link, _)| link);
+                observers.filter(|link| learning.learners.has_extension(*link)).chain([LEADER]).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// The links on which a driver sends an empty extension packet while the core is too busy for heartbeats.
+    pub fn keepalive_links(&self) -> impl Iterator<Item = LinkId> {
+        let to_leader = self.role.learning().map_or(LEADER, |learning| learning.link);
+        self.extended_links().into_iter().map(move |link| if link == LEADER { to_leader } else { link })
+    }
+
+    /// The time without a step of the timer after which it does so.
+    pub fn keepalive_interval_ms(&self) -> i64 {
+        2 * self.settings.health.heartbeat_ms
+    }
+
     /// The epoch in which this member serves, or 0.
     pub(super) fn epoch(&self) -> i64 {
         self.status.epoch_start.epoch().into()

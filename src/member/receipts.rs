@@ -1,16 +1,15 @@
 //! Tells all members up to which zxid each listening client has received its watch events (`reactor/receipts.rs`), because the
 //! client may reconnect to any of them. A receipt stays true across leaders, and a lost one only causes repeats.
 
-use super::role::Role;
 use super::{SharedTree, Step};
 use crate::consensus::extension::{Extension, Field, SESSIONS_MAX};
-use crate::consensus::zab::{LEADER, LinkId};
+use crate::consensus::zab::LinkId;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::session::SessionId;
 
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn share_receipts(&mut self) {
-        let links = self.extended_links();
+        let links = self.member.extended_links();
         if !links.is_empty() {
             self.send_receipts(&self.member.engine.sessions.take_receipts(), &links);
         }
@@ -21,23 +20,9 @@ impl<S: SharedTree> Step<'_, S> {
         while let Some(Field::Receipts(mut receipts)) = extension.0.pop_if(|field| matches!(field, Field::Receipts(_)))
         {
             receipts.retain(|(session, zxid)| self.member.engine.sessions.add_receipt(*session, *zxid));
-            let mut links = self.extended_links();
+            let mut links = self.member.extended_links();
             links.retain(|link| *link != from);
             self.send_receipts(&receipts, &links);
-        }
-    }
-
-    /// The synchronized peers that have the extension.
-    pub(super) fn extended_links(&self) -> Vec<LinkId> {
-        match &self.member.role {
-            Role::Leading(leading) => {
-                leading.leader.serving_links().filter(|link| leading.learners.has_extension(*link)).collect()
-            }
-            Role::Learning(learning) if learning.has_extension && self.member.mode().forwards() => {
-                let observers = learning.learner.observers().map(|(link, _)| link);
-                observers.filter(|link| learning.learners.has_extension(*link)).chain([LEADER]).collect()
-            }
-            _ => Vec::new(),
         }
     }
 

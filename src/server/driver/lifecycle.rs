@@ -1,7 +1,7 @@
 //! Starts and stops the driver's threads, and runs the timer. Must not depend on what a deadline is for.
 
 use super::links::Network;
-use super::{Driver, State};
+use super::{Driver, State, keepalive};
 use crate::member::{Input, Member};
 use crate::server::disk_threads::Host;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
@@ -12,7 +12,7 @@ use crate::server::peers::{Election, Link, Peers};
 use crate::server::{ServerError, thread};
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -38,6 +38,11 @@ impl Driver {
         }
         let (driver, for_jobs, (sender, jobs)) = (self.clone(), snapshotter.clone(), channel());
         let job_thread = thread("jobs".into(), move || driver.run_jobs(jobs, &for_jobs))?;
+        let (to_keepalive, from_timer) = channel();
+        if peers.is_some() {
+            let interval = Duration::from_millis(self.member(Member::keepalive_interval_ms).unsigned_abs());
+            thread("keepalive".into(), move || keepalive::run(&from_timer, interval))?;
+        }
         // Incoming votes wait for this lock, so the core receives them after `Input::Start`.
         let mut state = self.lock();
         state.jobs = Some(sender);
@@ -47,7 +52,7 @@ impl Driver {
         self.step_locked(state, Input::Start, 0);
         let driver = self.clone();
         thread("timer".into(), move || {
-            driver.run_timer(&disk_metrics);
+            driver.run_timer(&disk_metrics, to_keepalive);
             driver.disconnect();
             driver.finish_disk_work(job_thread, &snapshotter);
         })
@@ -72,13 +77,20 @@ impl Driver {
     }
 
     /// Sleeps until the core's next deadline, and one tick at most, so that a pause of the process is noticed.
-    fn run_timer(&self, disk_metrics: &DiskMetrics) {
+    fn run_timer(&self, disk_metrics: &DiskMetrics, to_keepalive: Sender<Vec<Link>>) {
+        let mut woke_ms = self.clock.now_ms();
         loop {
             let mut state = self.lock();
             if state.is_stopped {
                 return;
             }
+            let links = state.member.keepalive_links().filter_map(|link| state.links.get(&link).cloned());
+            // A standalone server has no receiver.
+            let _ = to_keepalive.send(links.collect());
+
+            // No input was read during this thread's own step either.
             let slept_ms = self.clock.now_ms();
+            self.stall.wakes(woke_ms, woke_ms, slept_ms);
             let planned_ms =
                 state.member.next_deadline().unwrap_or(i64::MAX).clamp(slept_ms + 1, slept_ms + self.tick_ms());
             state.timer_ms = planned_ms;
@@ -87,6 +99,7 @@ impl Driver {
             state.timer_ms = i64::MIN;
             let now_ms = self.clock.now_ms();
             self.stall.wakes(slept_ms, planned_ms, now_ms);
+            woke_ms = now_ms;
             if state.member.next_deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
                 self.step_locked(state, Input::Timeout, 0);
             } else {

@@ -10,6 +10,7 @@ mod closes;
 mod feeder;
 mod health;
 mod jobs;
+mod keepalive;
 mod lifecycle;
 mod links;
 mod log_queue;
