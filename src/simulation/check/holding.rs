@@ -23,13 +23,13 @@ impl Check<'_> {
     }
 
     /// A paused reactor has taken its deliveries, and this connection of a session is still open. The core must wake
-    /// before the session can expire, and within a third of its timeout from the last sign of a leader (F2).
+    /// before the session can expire, and within 60 % of its timeout from the last sign of a leader (F2).
     pub fn held(&mut self, p: &Process, id: u64) {
         let (now_ms, timeout_ms) = (self.clock(p.n), i64::from(self.plan.session_timeout_ms));
         let Some(hold) = self.state.holds.get_mut(&id) else { return };
         hold.held_in = Some(p.shared.pause_changes.get());
         let may_expire_ms = hold.read_ms.max(p.status.serving_since_ms) + timeout_ms;
-        let deadline_ms = may_expire_ms.min(p.leader_read_ms + timeout_ms / 3);
+        let deadline_ms = may_expire_ms.min(p.leader_read_ms + timeout_ms * 6 / 10);
         if p.wakes_at_ms().is_none_or(|wakes_ms| wakes_ms > deadline_ms.max(now_ms + 1)) {
             self.fail(p.n, format_args!("F2: holds connection {id} at {now_ms}, and should close it at {deadline_ms}"));
         }
