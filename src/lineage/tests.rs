@@ -119,3 +119,18 @@ fn the_xid_that_an_observer_master_rewrites_keeps_its_identity() {
     });
     assert_eq!(original.relation_to(&rewritten), Relation::Contains);
 }
+
+#[test]
+fn a_truncation_across_epochs_needs_proof_of_the_shared_part() {
+    let leader = of(&[(1, 1, 5), (3, 2, 2)]);
+    for (peer, is_proven) in [
+        (of(&[(1, 1, 7)]), true),
+        (of(&[(1, 1, 5), (2, 1, 1)]), true),
+        (of(&[(1, 1, 5)]), false),
+        (of(&[(1, 9, 7)]), false),
+        (of(&[(1, 1, 4), (2, 1, 1)]), false),
+        (observed(&history(&[(1, 1, 7)]), 6), false),
+    ] {
+        assert_eq!(leader.truncation_point(&peer), is_proven.then_some(Zxid::new(1, 5)), "{peer:?}");
+    }
+}

@@ -1,7 +1,9 @@
 //! Leases on followers, observers and leaders, with and without the peer extension.
 
+use super::sickness::{reported, voter_deposes, voter_sends};
 use super::*;
-use crate::consensus::extension::{Extension, Field, Heartbeat};
+use crate::consensus::election::PeerState;
+use crate::consensus::extension::{ExpressHeartbeat, Extension, Field, Heartbeat};
 
 fn ping(world: &mut World, client: Client) -> bool {
     world.send(client, -2, OpCode::PING, &Raw(Vec::new()));
@@ -195,7 +197,7 @@ fn f1_a_withheld_ping_is_not_answered_after_the_leader_is_lost() {
 }
 
 #[test]
-fn a_leader_expires_no_session_while_it_refuses_clients() {
+fn a_leader_expires_no_session_while_it_can_renew_no_lease() {
     let mut world = World::leader();
     let client = world.connect_with_quorum();
     let session = world.session(client);
@@ -207,10 +209,122 @@ fn a_leader_expires_no_session_while_it_refuses_clients() {
                 world.answer_pings(2);
             }
             if world.member.engine.sessions.standing(session) != crate::state::engine::Standing::Alive {
-                return assert!(answers_rounds && !world.member.is_withdrawn());
+                return assert!(answers_rounds);
             }
         }
-        assert!(world.member.is_withdrawn(), "the leader has caught up, and the session does not expire");
+        assert!(!answers_rounds, "the leader has caught up, and the session does not expire");
     }
     panic!("the leader does not catch up");
+}
+
+fn sends_express(world: &mut World, heartbeat: ExpressHeartbeat) {
+    voter_sends(world, 2, PeerState::Observing, vec![Field::Voter(Default::default()), Field::Express(heartbeat)]);
+}
+
+fn last_express(world: &World) -> Option<ExpressHeartbeat> {
+    reported(world).find_map(|field| if let Field::Express(it) = field { Some(*it) } else { None })
+}
+
+#[test]
+fn express_heartbeats_keep_a_lagging_followers_clients_served_for_sync_limit() {
+    for (claimant, expected_ms) in [((7, None), 6_000..6_600), ((8, None), 1_000..1_600)] {
+        let (mut world, client) = follower_with_client();
+        world.peer_extends(world.leader_link(), vec![Field::Claimant((7, None))]);
+        world.confirm_heartbeats(1_000);
+        assert_eq!(last_express(&world), None);
+
+        let began_ms = world.now_ms;
+        while ping(&mut world, client) && world.now_ms < 20_000 {
+            world.advance(100);
+            world.leader_sends(kind::PING, z(0), &[]);
+            if let Some(heartbeat) = last_express(&world) {
+                sends_express(&mut world, ExpressHeartbeat { claimant, ..heartbeat });
+            }
+        }
+        assert!(expected_ms.contains(&(world.now_ms - began_ms)), "{}", world.now_ms - began_ms);
+        assert!(world.member.health(world.now()).read_age_ms >= Some(world.now_ms - began_ms));
+    }
+}
+
+#[test]
+fn lease_1_a_leader_answers_express_heartbeats_only_for_an_open_link_of_its_epoch() {
+    for (epoch, is_open) in [(1, true), (2, true), (1, false)] {
+        let mut world = World::leader();
+        let client = world.connect_with_quorum();
+        world.peer_extends(2, vec![Field::Heartbeat(Heartbeat::default())]);
+        world.advance(2_000);
+        if !is_open {
+            world.peer_closes(2);
+        }
+
+        let heartbeat =
+            ExpressHeartbeat { epoch, claimant: (2, None), learner_ms: 1, leader_ms: 1_900, quorum_age_ms: 0 };
+        sends_express(&mut world, heartbeat);
+        assert_eq!([last_express(&world).is_some(), ping(&mut world, client)], [epoch == 1 && is_open; 2]);
+    }
+}
+
+#[test]
+fn a_distant_member_raises_a_short_timeout_up_to_the_maximum() {
+    for (age_ms, late_proofs, granted_ms) in
+        [(750, 8, TIMEOUT_MS), (900, 7, TIMEOUT_MS), (900, 8, 6_000), (2_000, 8, 8_000)]
+    {
+        let mut world = World::extended_follower();
+        world.member.settings.session_timeout_max_ms = 8_000;
+        world.advance(2_000);
+        for _ in 0..late_proofs {
+            let confirmation = Field::Confirmation { sent_ms: world.now_ms - age_ms, quorum_age_ms: 0 };
+            world.peer_extends(world.leader_link(), vec![confirmation]);
+        }
+
+        world.begin_handshake(0, 0, 0);
+        assert!(world.leader_reads(kind::REQUEST).ends_with(&granted_ms.to_bytes()), "{age_ms} {late_proofs}");
+    }
+}
+
+#[test]
+fn a_connection_is_held_for_as_long_as_its_lease_runs() {
+    let (mut world, client) = follower_with_client();
+    world.peer_closes(world.leader_link());
+    for (ms, is_closed) in [(2_800, false), (200, true)] {
+        world.advance(ms);
+        world.wake();
+        assert_eq!(world.is_closed(client), is_closed);
+    }
+}
+
+/// When the successor of server 2 expires an unused session. Server 2 may rejoin after a second, with these fields.
+fn expiry_ms(is_early: bool, rejoins_with: Option<Vec<Field>>) -> i64 {
+    let mut world = World::extended_follower();
+    world.leader_sends_txn(kind::PROPOSAL, 1, 0, OpCode::CREATE_SESSION, Txn::CreateSession { timeout_ms: TIMEOUT_MS });
+    world.leader_commits(1);
+    if is_early {
+        voter_deposes(&mut world, 2, 1)
+    } else {
+        world.peer_closes(world.leader_link())
+    }
+    world.elect(1);
+    world.join(3, kind::FOLLOWERINFO);
+
+    world.advance(999);
+    if let Some(fields) = rejoins_with {
+        world.join(2, kind::FOLLOWERINFO);
+        world.peer_extends(2, fields);
+    }
+    while world.member.engine.sessions.standing(SESSION) == crate::state::engine::Standing::Alive
+        && world.now_ms < 20_000
+    {
+        world.answer_pings(3);
+        world.advance(100);
+    }
+    world.now_ms
+}
+
+#[test]
+fn an_early_election_neither_hastens_nor_restarts_session_timeouts() {
+    let silences = |epoch| Some(vec![Field::Silences { epoch, sessions: vec![(SESSION, 3_000)] }]);
+    assert_eq!(expiry_ms(true, None), 10_000, "syncLimit from the start of the silence, the timeout, and a tick");
+    assert_eq!(expiry_ms(true, silences(1)), 3_000, "the timeout continues");
+    assert_eq!(expiry_ms(true, silences(0)), 7_000, "the timeout counts from the return");
+    assert_eq!(expiry_ms(false, silences(1)), 6_000, "an ordinary election restarts it");
 }

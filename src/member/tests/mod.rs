@@ -6,6 +6,7 @@ mod harness;
 mod log_lines;
 mod peers;
 
+mod admission;
 mod backlog;
 mod batching;
 mod catch_up;

@@ -2,17 +2,41 @@
 
 use super::*;
 use crate::consensus::election::{Notification, PeerState, Vote};
-use crate::consensus::extension::{Extension, Field, LeaderReport, VoterReport};
+use crate::consensus::extension::{Extension, Field, LeaderReport, Leadership, PreVote, VoterReport};
 
-fn voter_sends(world: &mut World, from: ServerId, state: PeerState, fields: Vec<Field>) {
+pub fn voter_sends(world: &mut World, from: ServerId, state: PeerState, fields: Vec<Field>) {
     let vote = Vote { leader: 2, zxid: z(0), round: 1, epoch: 1 };
     let notification = Notification::new(state, vote, &servers(&[1, 2, 3], &[], 0));
     world.input(Input::Vote { from, notification, extension: Some(Extension(fields)) });
 }
 
+/// The fields that the member has sent on the election port, the newest first.
+pub fn reported(world: &World) -> impl Iterator<Item = &Field> {
+    world.outputs.iter().rev().flat_map(|output| match output {
+        Output::SendVote { extension: Some(Extension(fields)), .. } => &fields[..],
+        _ => &[],
+    })
+}
+
+/// The report answers the member's last question.
 fn voter_reports(world: &mut World, from: ServerId, wants_election: bool, serving_epoch: i64) {
+    let question = reported(world).find_map(|field| if let Field::PreVote(it) = field { it.question } else { None });
+    let pre_vote = PreVote { question: None, answers: Vec::from_iter(question.map(|question| (1, question))) };
     let report = VoterReport { wants_election, serving_epoch, receives: vec![1] };
-    voter_sends(world, from, PeerState::Observing, vec![Field::Voter(report)]);
+    voter_sends(world, from, PeerState::Observing, vec![Field::Voter(report), Field::PreVote(pre_vote)]);
+}
+
+/// For this long, the leader is silent and server 3 answers promptly.
+fn leader_is_silent(world: &mut World, ms: i64, agrees: bool) {
+    for _ in 0..ms / 50 {
+        world.advance(50);
+        voter_reports(world, 3, agrees, 0);
+    }
+}
+
+pub fn voter_deposes(world: &mut World, leader: ServerId, epoch: i64) {
+    let fields = vec![Field::Voter(VoterReport::default()), Field::Deposed(Leadership { leader, epoch })];
+    voter_sends(world, 3, PeerState::Observing, fields);
 }
 
 fn is_sick(world: &World, member: ServerId, cause: Cause) -> bool {
@@ -22,13 +46,12 @@ fn is_sick(world: &World, member: ServerId, cause: Cause) -> bool {
 #[test]
 fn sick_1_a_follower_leaves_a_silent_leader_only_with_a_quorum_and_if_all_learners_have_leases() {
     for (silent_ms, agrees, is_replaceable, leaves) in
-        [(1_200, true, true, true), (700, true, true, false), (4_000, false, true, false), (4_000, true, false, false)]
+        [(1_000, true, true, true), (950, true, true, false), (4_000, false, true, false), (4_000, true, false, false)]
     {
         let mut world = World::extended_follower();
         let report = LeaderReport { is_replaceable, ..LeaderReport::default() };
         world.peer_extends(world.leader_link(), vec![Field::Leader(report)]);
-        world.advance(silent_ms);
-        voter_reports(&mut world, 3, agrees, 0);
+        leader_is_silent(&mut world, silent_ms, agrees);
         assert_eq!(world.status.mode == Mode::Looking, leaves, "{silent_ms} {agrees} {is_replaceable}");
     }
 }
@@ -45,25 +68,79 @@ fn sick_2_a_follower_blames_its_own_pause_on_itself() {
 }
 
 #[test]
-fn a_leader_that_flaps_is_replaced_and_one_with_hiccups_is_not() {
-    for (silent_ms, leaves) in [(800, true), (300, false)] {
+fn sick_2_repeated_silences_below_the_timeout_do_not_add_up() {
+    let mut world = World::extended_follower();
+    for _ in 0..10 {
+        leader_is_silent(&mut world, 950, true);
+        world.confirm_heartbeats(0);
+    }
+    assert_eq!(world.status.mode, Mode::Following);
+}
+
+#[test]
+fn sick_2_after_a_stall_of_all_links_the_leader_gets_as_long_as_the_answer_took() {
+    let mut world = World::extended_follower();
+    world.advance(1_450);
+    leader_is_silent(&mut world, 1_000, true);
+    assert_eq!(world.status.mode, Mode::Following);
+
+    leader_is_silent(&mut world, 50, true);
+    assert_eq!(world.status.mode, Mode::Looking);
+}
+
+#[test]
+fn sick_2_a_report_that_answers_no_question_counts_only_from_release_1_0_0() {
+    for pre_vote in [Some(PreVote::default()), None] {
         let mut world = World::extended_follower();
         for _ in 0..10 {
-            if world.status.mode == Mode::Following {
-                world.confirm_heartbeats(0);
-                world.advance(silent_ms);
-                voter_reports(&mut world, 3, true, 0);
-            }
+            world.advance(200);
+            let report = Field::Voter(VoterReport { wants_election: true, ..VoterReport::default() });
+            let fields = [report].into_iter().chain(pre_vote.clone().map(Field::PreVote));
+            voter_sends(&mut world, 3, PeerState::Observing, fields.collect());
         }
-        assert_eq!(world.status.mode == Mode::Looking, leaves);
+        assert_eq!(world.status.mode == Mode::Looking, pre_vote.is_none());
+    }
+}
+
+#[test]
+fn every_member_leaves_a_deposed_epoch_and_no_other() {
+    for (mut world, leader) in [(World::leader(), 1), (World::extended_follower(), 2), (World::observer(), 2)] {
+        voter_deposes(&mut world, leader, 0);
+        voter_deposes(&mut world, 3, 1);
+        assert!(world.status.mode.serves());
+
+        voter_deposes(&mut world, leader, 1);
+        assert_eq!(world.status.mode, Mode::Looking);
+    }
+}
+
+#[test]
+fn a_later_epoch_ends_the_role_of_a_leader_that_was_paused_and_not_of_one_with_a_quorum() {
+    let mut world = World::leader();
+    voter_reports(&mut world, 3, false, 2);
+    assert_eq!(world.status.mode, Mode::Leading);
+
+    world.now_ms += 1_300;
+    voter_reports(&mut world, 3, false, 2);
+    assert_eq!(world.status.mode, Mode::Looking);
+}
+
+#[test]
+fn a_distant_member_with_short_sessions_delays_the_election_by_at_most_half_of_sync_limit() {
+    assert_eq!([6_000, 30_000].map(|session_ms| failover::needed_timeout_ms(100, session_ms)), [2_400, 0]);
+
+    let mut world = World::extended_follower();
+    world.peer_extends(world.leader_link(), vec![Field::LeaderTimeout(60_000)]);
+    for (silent_ms, mode) in [(2_450, Mode::Following), (50, Mode::Looking)] {
+        leader_is_silent(&mut world, silent_ms, true);
+        assert_eq!(world.status.mode, mode);
     }
 }
 
 #[test]
 fn a_follower_returns_to_a_silent_leader_only_after_a_pause() {
     let mut world = World::extended_follower();
-    world.advance(1_200);
-    voter_reports(&mut world, 3, true, 0);
+    leader_is_silent(&mut world, 1_200, true);
     for expected in [None, Some(2)] {
         voter_sends(&mut world, 3, PeerState::Following, Vec::new());
         voter_sends(&mut world, 2, PeerState::Leading, Vec::new());
@@ -73,7 +150,7 @@ fn a_follower_returns_to_a_silent_leader_only_after_a_pause() {
 }
 
 #[test]
-fn a_follower_without_round_trips_withdraws_only_if_another_member_serves() {
+fn a_follower_without_round_trips_accepts_clients_but_is_not_ready_if_another_member_serves() {
     for serving_epoch in [1, 0] {
         let mut world = World::extended_follower();
         for _ in 0..8 {
@@ -84,7 +161,8 @@ fn a_follower_without_round_trips_withdraws_only_if_another_member_serves() {
         let client = world.begin_handshake(0, SESSION, 0);
         world.wake();
         assert!(is_sick(&world, 1, Cause::Link));
-        assert_eq!((world.status.mode, world.is_closed(client)), (Mode::Following, serving_epoch > 0));
+        assert_eq!((world.status.mode, world.is_closed(client)), (Mode::Following, false));
+        assert_eq!(world.member.health(world.now()).withdrawn.is_some(), serving_epoch > 0);
         world.confirm_heartbeats(1_600);
         assert_eq!(world.member.health(world.now()).withdrawn, None);
     }
@@ -138,18 +216,25 @@ fn a_long_sync_does_not_make_a_follower_apply_ahead_of_its_log() {
 }
 
 #[test]
-fn a_leader_hands_over_if_its_disk_hangs_and_those_of_a_quorum_do_not() {
-    for others_log in [true, false] {
-        let mut world = World::leader();
-        world.join(3, kind::FOLLOWERINFO);
-        world.begin_handshake(0, 0, 0);
-        [2, 3].into_iter().filter(|_| others_log).for_each(|link| world.acknowledge(link));
-        for _ in 0..20 {
-            world.advance(200);
-            [2, 3].into_iter().for_each(|link| world.answer_pings(link));
+fn a_leader_with_a_hung_disk_serves_until_too_much_waits_for_its_log() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).with(|setup| setup.member.history_bytes_max = 0).lead();
+    [2, 3].into_iter().for_each(|link| world.join(link, kind::FOLLOWERINFO));
+    let client = world.connect_with_quorum();
+    world.create(client, 1, "/a", 0);
+
+    let mut written = 0;
+    while world.status.mode == Mode::Leading && written < 100 {
+        written += 1;
+        world.set(client, written + 1, "/a", &vec![0; 1_000_000]);
+        for link in [2, 3] {
+            world.acknowledge(link);
+            world.answer_pings(link);
         }
-        assert_eq!(world.status.mode != Mode::Leading, others_log);
+        world.advance(200);
+        world.wake();
+        assert_eq!(is_sick(&world, 1, Cause::Disk), written >= 15, "{written}");
     }
+    assert!((64..72).contains(&written), "{written}");
 }
 
 #[test]

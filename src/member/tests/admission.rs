@@ -1,0 +1,71 @@
+//! Writes that wait on a leader because its links are full, or because it was paused.
+
+use super::sickness::voter_deposes;
+use super::*;
+use crate::consensus::extension::Field;
+
+/// The xids of the records that were proposed since the last fsync.
+fn proposed(world: &World) -> Vec<i32> {
+    world.unlogged.iter().map(|(_, record)| TxnRecord::decode(record).unwrap().header.cxid).collect()
+}
+
+/// A leader whose window one write has filled, with further writes of that client waiting, and a second client.
+fn flooded_leader() -> (World, Client) {
+    let mut world = World::leader();
+    let [flooder, bystander] = [(); 2].map(|()| world.connect_with_quorum());
+    (1..=3).for_each(|xid| world.set(flooder, xid, "/", &[0; 70_000]));
+    assert_eq!((proposed(&world), world.outstanding()), (vec![1], 3));
+    (world, bystander)
+}
+
+#[test]
+fn a_bystanders_write_does_not_wait_for_a_whole_flood() {
+    let (mut world, bystander) = flooded_leader();
+    world.create(bystander, 9, "/a", 0);
+    world.answer_pings(2);
+    assert_eq!(proposed(&world), [1, 2, 9, 3]);
+}
+
+#[test]
+fn order_2_a_learners_sync_and_revalidation_wait_behind_its_writes_and_its_claim_is_kept() {
+    let (mut world, _) = flooded_leader();
+    world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 0, OpCode::CREATE_SESSION, &TIMEOUT_MS));
+    world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 1, OpCode::SYNC, &Raw(vec![0; 4])));
+    world.peer_sends(2, kind::REVALIDATE, Zxid(-1), &touch(SESSION));
+    world.peer_extends(2, vec![Field::Claims(vec![SESSION, 99])]);
+    assert_eq!(world.member.role.as_leader().leader.pending_syncs(), 0);
+
+    let ping = world.sent[&2].iter().rfind(|packet| packet.kind == kind::PING).unwrap().zxid;
+    assert!(world.peer_reads_fields(2).contains(&Field::Refusals(vec![99])));
+    world.peer_sends(2, kind::PING, ping, &[]);
+    assert_eq!(world.peer_reads(2, kind::REVALIDATE).unwrap().data.unwrap().last(), Some(&1));
+    assert_eq!(world.member.role.as_leader().leader.pending_syncs(), 1);
+}
+
+#[test]
+fn a_shutdown_proposes_the_writes_that_wait() {
+    let (mut world, _) = flooded_leader();
+    world.input(Input::Shutdown);
+    assert_eq!(proposed(&world), [1, 2, 3]);
+}
+
+#[test]
+fn a_leader_that_was_replaced_in_a_pause_logs_nothing_and_keeps_its_writes_and_handshakes() {
+    let mut world = World::leader();
+    let writer = world.connect_with_quorum();
+    world.advance(200);
+    world.now_ms += 1_300;
+    world.create(writer, 1, "/a", 0);
+    let newcomer = world.begin_handshake(0, 0, 0);
+    world.advance(0);
+    assert!(proposed(&world).is_empty());
+
+    voter_deposes(&mut world, 1, 1);
+    world.elect(1);
+    world.join(3, kind::FOLLOWERINFO);
+    world.advance(1);
+    world.answer_pings(3);
+    world.acknowledge(3);
+    world.settle();
+    assert_eq!((world.results(writer), world.raw(newcomer).len()), (vec![(1, ErrorCode::OK)], 40));
+}
