@@ -20,6 +20,8 @@ pub(in crate::member) struct Mark {
     pub sent_ms: i64,
     admitted_bytes: i64,
     in_flight_bytes: i64,
+    /// There were writes since the last round. Otherwise most of the bytes in flight may have arrived already.
+    follows_writes: bool,
 }
 
 pub(in crate::member) struct Window {
@@ -52,6 +54,10 @@ impl Window {
         self.admitted_bytes - self.delivered_bytes
     }
 
+    fn unmarked_bytes(&self) -> i64 {
+        self.admitted_bytes - self.last_mark.map_or(0, |mark| mark.admitted_bytes)
+    }
+
     /// Whether this leader has sent no pings for so long that its followers may be replacing it.
     fn has_paused(&self, now_ms: i64) -> bool {
         self.last_mark.is_some_and(|mark| now_ms - mark.sent_ms >= self.times.leader_timeout_ms / 2)
@@ -75,8 +81,8 @@ impl Window {
     /// Whether a round is due before the next heartbeat: four times a window, and whenever waiting writes are about to
     /// enter an empty link.
     pub fn wants_round(&self, has_waiting: bool) -> bool {
-        let unmarked_bytes = self.admitted_bytes - self.last_mark.map_or(0, |mark| mark.admitted_bytes);
-        unmarked_bytes >= self.limit_bytes / 4 || has_waiting && self.in_flight_bytes() == 0 && !self.awaits_quorum()
+        self.unmarked_bytes() >= self.limit_bytes / 4
+            || has_waiting && self.in_flight_bytes() == 0 && !self.awaits_quorum()
     }
 
     /// A round of pings is sent.
@@ -85,8 +91,13 @@ impl Window {
             self.woke_ms = Some(now_ms);
         }
 
-        let in_flight_bytes = self.in_flight_bytes();
-        *self.last_mark.insert(Mark { sent_ms: now_ms, admitted_bytes: self.admitted_bytes, in_flight_bytes })
+        let mark = Mark {
+            sent_ms: now_ms,
+            admitted_bytes: self.admitted_bytes,
+            in_flight_bytes: self.in_flight_bytes(),
+            follows_writes: self.unmarked_bytes() > 0,
+        };
+        *self.last_mark.insert(mark)
     }
 
     /// A quorum has answered the round of this mark.
@@ -98,6 +109,10 @@ impl Window {
         let round_trip_ms = (now_ms - mark.sent_ms).max(1);
         if round_trip_ms < self.base_ms || mark.in_flight_bytes <= 2 * BYTES_MIN {
             self.base_ms = round_trip_ms;
+        }
+
+        if !mark.follows_writes {
+            return;
         }
 
         let target_ms = self.base_ms + self.times.unit_ms / 5;

@@ -72,7 +72,7 @@ fn sick_2_repeated_silences_below_the_timeout_do_not_add_up() {
     let mut world = World::extended_follower();
     for _ in 0..10 {
         leader_is_silent(&mut world, 950, true);
-        world.confirm_heartbeats(0);
+        world.leader_sends(kind::PING, z(0), &[]);
     }
     assert_eq!(world.status.mode, Mode::Following);
 }
