@@ -20,9 +20,9 @@ if [ "${1:-}" = alive ]; then
 fi
 
 status="$(zkServer.sh status 2>&1)" && {
-    # A member that has fallen behind keeps its role, but serves no clients.
+    # A member that has fallen behind keeps its role, but new clients should use another one.
     [[ ${1:-} != alive && "$(probe /readyz 2>/dev/null)" == *" 503 "* ]] || exit 0
-    status="the server has a role but serves no clients; /readyz names the cause"
+    status="the server has a role but is not ready; /readyz names the cause"
 }
 if [ "${1:-}" = alive ] && [[ $status =~ Client\ port\ found:\ ([0-9]+).\ Client\ address:\ ([^ ]+)\.\ Client\ SSL:\ ([a-z]+) ]]; then
     port="${BASH_REMATCH[1]}" host="${BASH_REMATCH[2]}" secure="${BASH_REMATCH[3]}"

@@ -533,7 +533,7 @@ methods {
         "Let a member replace damaged or diverged data with the leader's, and guard elections against lost data and \
          changed server lists. With false, it behaves as Apache ZooKeeper does.";
     hold_clients_enabled: bool = Key::prop("holdClients.enabled", Truth, "true", Now),
-        "Keep clients connected while a new leader is elected, for up to a third of their session timeout. With false, \
+        "Keep clients connected while a new leader is elected, for up to 60 % of their session timeout. With false, \
          every election disconnects them, as in Apache ZooKeeper.";
     failover_leader_timeout_ms: i32 = Key::prop("failover.leaderTimeoutMs", IntOrDefault, "0", Now).unit(Milliseconds)
         .bound(AtLeast(0)).otherwise("0: a tenth of syncLimit, at least 1000"),

@@ -48,7 +48,7 @@ impl Cause {
 pub(crate) struct Findings {
     /// Server ids with their causes.
     pub sick: Vec<(i64, Cause)>,
-    /// Why this member serves no clients although it has a role.
+    /// Why this member is not ready for new clients although it has a role.
     pub withdrawn: Option<Cause>,
     /// The other voters to which its election link is not known to be broken.
     pub election_peers: Option<Vec<i64>>,
