@@ -96,6 +96,7 @@ fn bounded_unread_replies_of_a_crowd_fit_the_pool_and_the_crowd_pays() {
     let multi_read = request(1, OpCode::MULTI_READ, &multi(OpCode::GET_DATA, parts));
     for requests in [read.repeat(8), [&write[..], &read.repeat(31), &write].concat(), multi_read.repeat(2)] {
         let (mut world, a) = with_a_node_of(1_000_000);
+        world.reactors[0].share_limits(1, Some(16 * POOL_BYTES as u64));
         let stalled = crowd(&mut world, 60);
         for round in 0..2 {
             for client in &stalled {
@@ -181,6 +182,7 @@ fn bounded_reads_that_queue_behind_writes_are_counted() {
 #[test]
 fn bounded_events_for_a_crowd_that_does_not_read_close_the_crowd() {
     let (mut world, a) = with_a_node_of(0);
+    world.reactors[0].share_limits(1, Some(4 * POOL_BYTES as u64));
     let (path, good, stalled) = (format!("/{}", "x".repeat(10_000)), world.connect(0), crowd(&mut world, 200));
     world.create(a, 3, &path, 0);
     for client in stalled.iter().chain([&good]) {
