@@ -1,24 +1,30 @@
 //! The recent activity of one connection, which shows whether it is idle, stalled or heavy (its requests have recently
-//! needed much work; see `work.rs`). `limits` closes stalled connections. The driver closes idle ones, and serves heavy
-//! ones after all others.
-
-/// A connection that transfers fewer bytes than this in [`STALL_MS`] is stalled.
-const PROGRESS_MIN: usize = 32 << 10;
-pub(crate) const STALL_MS: i64 = 1_000;
+//! needed much work; see `work.rs`). `sweep` closes stalled connections if memory is short. The driver closes idle
+//! ones, and serves heavy ones after all others.
 
 #[derive(Debug)]
 pub(super) struct Activity {
     last_active_ms: i64,
+    /// The client's last sign of life: it has sent bytes, or has made room in a full socket.
+    heard_ms: i64,
     /// When the connection was last found to make progress.
     progress_ms: i64,
-    /// Bytes sent and received since `progress_ms`.
-    transferred: usize,
+    has_progressed: bool,
+    /// Since when every check has found a request that waits for the server.
+    waiting_since_ms: Option<i64>,
     heavy_until_ms: Option<i64>,
 }
 
 impl Activity {
     pub(super) fn new(now_ms: i64) -> Self {
-        Activity { last_active_ms: now_ms, progress_ms: now_ms, transferred: 0, heavy_until_ms: None }
+        Activity {
+            last_active_ms: now_ms,
+            heard_ms: now_ms,
+            progress_ms: now_ms,
+            has_progressed: false,
+            waiting_since_ms: None,
+            heavy_until_ms: None,
+        }
     }
 
     /// The start of the current idle period.
@@ -34,25 +40,40 @@ impl Activity {
     pub(super) fn received(&mut self, bytes: usize, now_ms: i64) {
         self.heavy_until_ms.take_if(|until_ms| now_ms >= *until_ms);
         self.mark_active(now_ms);
-        self.count_transfer(bytes);
-    }
-
-    pub(super) fn count_transfer(&mut self, bytes: usize) {
-        self.transferred = self.transferred.saturating_add(bytes);
-    }
-
-    /// Lets the next stall check pass. A connection that has just got space in a memory pool (see `limits.rs`) needs
-    /// time to use it.
-    pub(super) fn assume_progress(&mut self) {
-        self.transferred = usize::MAX;
-    }
-
-    /// Returns whether the client is stalled. Progress, or a wait that the server causes, starts a new interval.
-    pub(super) fn check_stalled(&mut self, waits_for_server: bool, now_ms: i64) -> bool {
-        if self.transferred >= PROGRESS_MIN || waits_for_server {
-            (self.transferred, self.progress_ms) = (0, now_ms);
+        if bytes > 0 {
+            self.mark_heard(now_ms);
         }
-        now_ms - self.progress_ms >= STALL_MS
+    }
+
+    /// Records a sign of life, or a time at which the server could not have noticed one.
+    pub(super) fn mark_heard(&mut self, now_ms: i64) {
+        self.heard_ms = now_ms;
+        self.mark_active(now_ms);
+    }
+
+    /// How long the client has been silent while the server was listening.
+    pub(super) fn silence_ms(&self, now_ms: i64) -> i64 {
+        now_ms - self.heard_ms
+    }
+
+    /// Lets the next stall check pass.
+    pub(super) fn mark_progress(&mut self) {
+        self.has_progressed = true;
+    }
+
+    /// Returns whether the client has made no progress for two thirds of its timeout. Socket buffers hide seconds of
+    /// slow reading, but after that time the usual libraries give up the connection themselves.
+    pub(super) fn check_stalled(&mut self, timeout_ms: i64, now_ms: i64) -> bool {
+        if std::mem::take(&mut self.has_progressed) {
+            self.progress_ms = now_ms;
+        }
+        now_ms - self.progress_ms >= timeout_ms * 2 / 3
+    }
+
+    /// Records whether a request waits for the server. If so, returns how long that has been the case.
+    pub(super) fn check_waiting(&mut self, is_waiting: bool, now_ms: i64) -> Option<i64> {
+        self.waiting_since_ms = is_waiting.then(|| self.waiting_since_ms.unwrap_or(now_ms));
+        self.waiting_since_ms.map(|since_ms| now_ms - since_ms)
     }
 
     pub(super) fn mark_heavy(&mut self, until_ms: i64) {

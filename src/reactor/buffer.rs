@@ -1,5 +1,6 @@
 //! Bytes between a socket and the reactor, in either direction.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The capacity that an empty buffer may keep.
@@ -11,6 +12,8 @@ const SPARE_MAX: usize = 8 << 10;
 /// pieces, and moving the rest after each piece would block the event loop.
 #[derive(Debug, Default)]
 pub struct Buffer {
+    /// Output that precedes `bytes`.
+    front: Option<Box<SharedReply>>,
     bytes: Vec<u8>,
     consumed: usize,
     /// How many of the unsent bytes `keeper::Framing` has already translated for the client. Only connections with
@@ -28,19 +31,39 @@ struct SharedFrames {
     bytes: usize,
 }
 
+/// Output that ends with the body of a large reply, which other connections may hold too (see `shared_replies.rs`).
+#[derive(Debug)]
+struct SharedReply {
+    head: Vec<u8>,
+    body: Arc<[u8]>,
+    consumed: usize,
+}
+
+impl SharedReply {
+    fn len(&self) -> usize {
+        self.head.len() + self.body.len() - self.consumed
+    }
+
+    fn parts(&self) -> [&[u8]; 2] {
+        let of_head = self.consumed.min(self.head.len());
+        [&self.head[of_head..], &self.body[self.consumed - of_head..]]
+    }
+}
+
 impl Buffer {
     /// The bytes that have not been consumed.
     pub fn waiting(&self) -> &[u8] {
-        debug_assert!(self.shared.is_none(), "shared frames are copied before a buffer is read");
+        debug_assert!(self.shared.is_none() && self.front.is_none(), "shared bytes are copied before a buffer is read");
         &self.bytes[self.consumed..]
     }
 
     /// The number of bytes that have not been consumed.
     pub fn len(&self) -> usize {
-        self.footprint() - self.consumed
+        self.footprint() - self.consumed + self.front.as_ref().map_or(0, |front| front.len())
     }
 
-    /// The bytes in memory, including consumed ones that are not removed yet: less than twice the length.
+    /// The bytes in memory, including consumed ones that are not removed yet: less than twice the length. A shared
+    /// reply does not count.
     pub(super) fn footprint(&self) -> usize {
         self.bytes.len() + self.shared.as_ref().map_or(0, |shared| shared.bytes)
     }
@@ -87,6 +110,51 @@ impl Buffer {
         shared.frames.iter().for_each(|frame| self.bytes.extend_from_slice(frame));
     }
 
+    /// Replaces the last bytes with `body`, which equals them.
+    pub(super) fn share_reply(&mut self, body: Arc<[u8]>) {
+        let head = self.waiting()[..self.len() - body.len()].to_vec();
+        *self = Buffer { front: Some(Box::new(SharedReply { head, body, consumed: 0 })), ..Buffer::default() };
+    }
+
+    pub(super) fn has_shared_reply(&self) -> bool {
+        self.front.is_some()
+    }
+
+    /// Copies what is left of a shared reply into the buffer.
+    #[inline]
+    pub(super) fn unshare_reply(&mut self) {
+        if let Some(front) = self.front.take() {
+            let [head, body] = front.parts();
+            self.bytes = [head, body, &self.bytes].concat();
+        }
+    }
+
+    /// Passes the contents to `write` until it takes less than it is offered. Returns the bytes taken, which the caller
+    /// has to consume.
+    pub(super) fn write<E>(&mut self, write: &mut impl FnMut(&[u8]) -> Result<usize, E>) -> Result<usize, E> {
+        let mut taken = 0;
+        for part in self.front.iter().flat_map(|front| front.parts()).chain([&self.bytes[self.consumed..]]) {
+            let count = write(part)?;
+            taken += count;
+            if count < part.len() {
+                return Ok(taken);
+            }
+        }
+
+        // Watch events stay shared for as long as the socket is full.
+        if self.has_shared() {
+            let start = self.bytes.len();
+            taken += write(&self.end()[start..])?;
+        }
+        Ok(taken)
+    }
+
+    /// Removes a part of [`Buffer::waiting`]. Only the bytes in front of it are moved.
+    pub(super) fn remove(&mut self, part: Range<usize>) {
+        self.bytes[self.consumed..].copy_within(..part.start, part.len());
+        self.consume(part.len());
+    }
+
     /// Discards the contents and frees the memory.
     pub fn clear(&mut self) {
         *self = Buffer::default();
@@ -94,7 +162,16 @@ impl Buffer {
 
     /// Consumes `count` bytes. The limits count contents, not capacity, so a small remainder must not keep the memory
     /// of a long backlog (BOUNDED).
-    pub(super) fn consume(&mut self, count: usize) {
+    pub(super) fn consume(&mut self, mut count: usize) {
+        if let Some(front) = &mut self.front {
+            if count < front.len() {
+                front.consumed += count;
+                return;
+            }
+            count -= front.len();
+            self.front = None;
+        }
+
         self.consumed += count;
         self.sealed = self.sealed.saturating_sub(count);
         if self.consumed >= self.bytes.len() / 2 {
@@ -112,6 +189,26 @@ impl Buffer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shared_reply_keeps_its_place_wherever_the_socket_fills() {
+        let all = b"headbodytail";
+        for room in 0..=all.len() {
+            let mut buffer = Buffer::default();
+            buffer.end().extend_from_slice(b"headbody");
+            buffer.share_reply(Arc::from(&b"body"[..]));
+            buffer.end().extend_from_slice(b"tail");
+
+            let mut sent = vec![0; room];
+            let mut socket = &mut sent[..];
+            assert_eq!(buffer.write(&mut |part| std::io::Write::write(&mut socket, part)).unwrap(), room);
+            buffer.consume(room);
+            assert_eq!((buffer.len(), buffer.has_shared_reply()), (all.len() - room, room < 8));
+
+            buffer.unshare_reply();
+            assert_eq!([&sent[..], buffer.waiting()].concat(), all);
+        }
+    }
 
     #[test]
     fn shared_and_copied_frames_stay_in_order() {

@@ -87,6 +87,8 @@ pub struct Connection {
     pub(super) oversize: Option<Box<Oversize>>,
     pub(super) backpressure: Backpressure,
     pub(super) queue: RequestQueue,
+    /// Its requests have waited for so long that pings may overtake them (see `pings.rs`).
+    pub(super) is_delayed: bool,
 
     pub(super) output: Buffer,
     /// The last write to the socket left some of the output unsent.
@@ -118,6 +120,7 @@ impl Connection {
             oversize: None,
             backpressure: Backpressure::default(),
             queue: RequestQueue::default(),
+            is_delayed: false,
             output: Buffer::default(),
             is_socket_full: false,
             send_slot: SendSlot::default(),

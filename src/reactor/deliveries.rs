@@ -59,7 +59,7 @@ impl Reactor {
                     let Some(connection) = self.connections.get_mut(number) else { continue };
                     let answer = &delivery.bytes[bytes];
                     self.talkers.carried_read_replied(connection, op, answer.len());
-                    let estimate = connection.queue.complete_carried_read();
+                    let Some(estimate) = connection.queue.complete_carried_read(op) else { continue };
                     connection.put_reply(answer);
                     self.limits.account(connection);
                     let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);

@@ -45,13 +45,23 @@ impl Backpressure {
     pub(super) fn is_held_back(&self) -> bool {
         self.held_back
     }
+
+    pub(super) fn is_throttled(&self) -> bool {
+        self.throttled_ms.is_some()
+    }
+
+    /// Marks a request that waits for the request throttle for resumption.
+    pub(super) fn end_throttling(&mut self) {
+        self.held_back |= self.throttled_ms.take().is_some();
+    }
 }
 
 impl Connection {
     /// Ends any wait for the request throttle or for space in a pool (see `limits.rs`), and marks the waiting request
     /// for resumption.
     pub(super) fn stop_waiting(&mut self) {
-        self.backpressure.held_back |= self.backpressure.throttled_ms.take().is_some() | self.usage.cancel_wait();
+        self.backpressure.end_throttling();
+        self.backpressure.held_back |= self.usage.cancel_wait();
     }
 
     /// The request throttle's decision on this frame.
@@ -145,6 +155,9 @@ impl Reactor {
         if connection.waits_in_pause(self.mode.is_paused()) {
             return kept < TIGHT_INPUT;
         }
+        if connection.listens_for_pings(&self.limits) {
+            return true;
+        }
         let most = self.limits.read_ahead_max().max(self.settings.frame_max + OUTPUT_SOFT_MAX);
         self.limits.is_backed_up(connection)
             && (kept < connection.usage.frame_reserved().max(TIGHT_INPUT)
@@ -190,6 +203,10 @@ impl Reactor {
         let (mut is_probe, mut is_fresh, mut translated) = (false, false, None);
         if let Some(connection) = self.connections.get_mut(number) {
             connection.activity.received(bytes.len(), now_ms);
+            // A client that pings without reading frees no memory.
+            if !bytes.is_empty() && !connection.is_socket_full {
+                connection.activity.mark_progress();
+            }
             is_probe = self.is_scheduled && !connection.activity.is_heavy(|| now_ms);
             is_fresh = matches!(connection.state, State::Fresh);
             translated = connection.framing.as_mut().map(|framing| framing.translate_input(bytes));
@@ -232,9 +249,9 @@ impl Reactor {
         // An idle connection owns no buffer.
         if let Some(connection) = self.connections.get_mut(number).filter(|_| !input.is_empty()) {
             self.limits.keep_input(connection, input);
-            // The new bytes stay unprocessed, but may contain a ping, so they keep the session alive.
+            // The new bytes stay unprocessed, but show that the client is alive.
             if let State::Open { touch, .. } = &connection.state
-                && (self.limits.is_backed_up(connection) || connection.backpressure.held_back && !is_paused)
+                && (self.limits.is_backed_up(connection) || !is_paused)
                 && !bytes.is_empty()
             {
                 touch.touch(now_ms);

@@ -14,6 +14,10 @@ pub(super) struct Withheld {
 }
 
 impl Withheld {
+    pub(super) fn contains(&self, number: Number) -> bool {
+        self.connections.contains(&number)
+    }
+
     /// Lets a closing connection send its remaining output, which would otherwise be dropped.
     pub(super) fn release(&mut self, number: Number) {
         self.connections.remove(&number);

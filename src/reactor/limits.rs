@@ -2,13 +2,14 @@
 //! closed when a limit is reached.
 //!
 //! Small requests and replies always pass. A large reply, a large request and an expensive write each need space in a
-//! pool, a budget that the reactor's connections share. If the pool is full, only that connection waits. While any
-//! connection waits, those that hold space and make no progress are closed. Watches and watch events cannot wait, so a
-//! connection that has too many is closed.
+//! pool, a budget that the reactor's connections share. If the pool is full, only that connection waits. A pool that
+//! slow clients fill is extended. Only when it can grow no further are the stalled holders closed (see `sweep.rs`).
+//! Watches and watch events cannot wait, so a connection that has too many is closed.
 
 use super::client_log::Topic;
 use super::connection::{Connection, State};
 use super::pool::{Backlog, Pool};
+use super::shared_replies::{Share, SharedReplies};
 use super::work::{HEAVY_MS, HEAVY_WORK};
 use super::{Buffer, CloseReason, Number, Reactor, Turn};
 use super::{EVENTS_MAX, EVENTS_OF_ALL_MAX, INPUT_MAX, INPUT_OF_ALL_MAX, LANE_BYTES_MAX, OUTPUT_SOFT_MAX};
@@ -18,6 +19,10 @@ use crate::policy::guard::Shortage;
 pub(crate) const POOL_BYTES: usize = 16 << 20;
 /// The smallest share of [`POOL_BYTES`] that a reactor gets.
 const POOL_BYTES_MIN: usize = 4 << 20;
+/// The most by which each of these two pools is extended for slow clients, for the whole server.
+const EXTENSION_BYTES_MAX: usize = 256 << 20;
+/// The length, xid, zxid and error of a reply.
+const REPLY_HEADER: usize = 20;
 /// It takes at least this many connections to fill the pool for replies or for requests.
 const POOL_HOLDERS_MIN: usize = 3;
 /// A reply up to this size never waits for the pool.
@@ -71,6 +76,7 @@ pub(super) struct Usage {
     /// The space that is reserved for the next request, after its wait.
     granted: Option<(Resource, usize)>,
     frame_reserved: usize,
+    shared_reply: Option<Share>,
     /// Bytes of input that were read while the client was not reading its replies.
     read_ahead: usize,
     /// An upper bound on the bytes of watch events in the output.
@@ -115,7 +121,9 @@ impl Usage {
 
     /// Whether the connection counts against no limit.
     pub(super) fn is_zero(&self) -> bool {
-        self.held == [0; 3] && [self.read_ahead, self.events_waiting, self.events_stalled] == [0; 3]
+        self.held == [0; 3]
+            && self.shared_reply.is_none()
+            && [self.read_ahead, self.events_waiting, self.events_stalled] == [0; 3]
     }
 }
 
@@ -123,6 +131,7 @@ impl Usage {
 #[derive(Debug)]
 pub(super) struct Limits {
     pools: [Pool; 3],
+    shared_replies: SharedReplies,
     reactors: usize,
     /// The memory that the server may use.
     memory: usize,
@@ -135,7 +144,7 @@ pub(super) struct Limits {
     /// The part of `events` that was added since the client's full socket last accepted any output.
     stalled_events: Backlog,
     /// Memory for the watches of the other reactors.
-    other_watches: usize,
+    pub other_watches: usize,
     /// Memory for this reactor's watches, as last published to the other reactors.
     published_watches: usize,
 }
@@ -151,6 +160,7 @@ impl Limits {
             ],
             reactors,
             memory,
+            shared_replies: SharedReplies::default(),
             input: 0,
             read_ahead: Backlog::default(),
             events: Backlog::default(),
@@ -164,6 +174,59 @@ impl Limits {
         &self.pools[resource as usize]
     }
 
+    /// What a connection's usage counts against a pool.
+    pub(super) fn counted(&self, connection: &Connection, resource: Resource) -> usize {
+        self.pool(resource).counted(connection.usage.held[resource as usize])
+    }
+
+    fn extension_max(&self) -> usize {
+        EXTENSION_BYTES_MAX.min(self.memory / 16) / self.reactors
+    }
+
+    /// Makes room beside the connections that hold replies or requests. `queued_input` is the part that waits for the
+    /// server: more space would only lengthen that queue.
+    pub(super) fn extend_pools(&mut self, queued_input: usize) {
+        let most = self.extension_max();
+        let [output, input, _] = &mut self.pools;
+        output.extend(0, most);
+        input.extend(queued_input, most);
+    }
+
+    /// The reason to close a stalled connection, if it holds memory that others wait for and cannot get otherwise.
+    pub(super) fn blocks_others(&self, connection: &Connection) -> Option<CloseReason> {
+        let is_short =
+            |resource| self.pool(resource).has_waiting() && self.pool(resource).extension >= self.extension_max();
+        let holds = |resource| self.counted(connection, resource) > 0;
+        let holds_replies = holds(Resource::Output) || connection.usage.shared_reply.is_some();
+
+        if holds_replies && is_short(Resource::Output) || connection.usage.read_ahead > 0 && self.is_read_ahead_full() {
+            return Some(CloseReason::UnreadReplies);
+        }
+        (holds(Resource::Input) && is_short(Resource::Input)).then_some(CloseReason::IncompleteRequest)
+    }
+
+    /// Shares the reply of `size` bytes at the end of a connection's output. That costs a copy or a comparison, so it
+    /// is done only while unsent replies pile up.
+    pub(super) fn share_reply(&mut self, connection: &mut Connection, size: usize) {
+        if !self.is_output_tight() {
+            return;
+        }
+        self.release_share(connection);
+
+        let body = &connection.output.waiting()[connection.output.len() - size + REPLY_HEADER..];
+        if let Some((share, body)) = self.shared_replies.acquire(body, &mut self.pools[Resource::Output as usize]) {
+            connection.usage.shared_reply = Some(share);
+            connection.output.share_reply(body);
+        }
+    }
+
+    /// Releases a shared reply that has left the connection's output.
+    fn release_share(&mut self, connection: &mut Connection) {
+        if let Some(share) = connection.usage.shared_reply.take_if(|_| !connection.output.has_shared_reply()) {
+            self.shared_replies.release(share, &mut self.pools[Resource::Output as usize]);
+        }
+    }
+
     fn is_output_tight(&self) -> bool {
         let pool = self.pool(Resource::Output);
         pool.total > pool.max / 2
@@ -172,7 +235,7 @@ impl Limits {
     /// Whether unsent replies exceed twice the limit of their pool, the most that [`Limits::reply_max`] allows for.
     pub(super) fn is_output_overrun(&self) -> bool {
         let pool = self.pool(Resource::Output);
-        pool.total > 2 * pool.max
+        pool.total > 2 * pool.max + pool.extension
     }
 
     pub(super) fn is_input_tight(&self) -> bool {
@@ -217,10 +280,11 @@ impl Limits {
         let (unread, stalled) = (connection.usage.events_waiting, connection.usage.events_stalled);
         let of_all = self.scaled(EVENTS_OF_ALL_MAX);
         let most = if connection.is_socket_full { of_all } else { 2 * of_all };
+        // A slow reader's socket may accept nothing for seconds, so the limit does not fall below this reactor's part.
+        let stalled_max = self.limit_of(&self.stalled_events, EVENTS_OF_ALL_MAX).max(of_all / self.reactors);
         unread > self.scaled(EVENTS_MAX)
             || self.events.bytes > most && unread > of_all / self.events.clients.max(1)
-            || stalled > 0
-                && self.stalled_events.is_over_share(stalled, self.limit_of(&self.stalled_events, EVENTS_OF_ALL_MAX))
+            || stalled > 0 && self.stalled_events.is_over_share(stalled, stalled_max)
     }
 
     /// Whether a connection may now use more of a resource than [`Pool::allowance`], which it may always use.
@@ -232,7 +296,7 @@ impl Limits {
     /// holds twice its limit, so that a synchronous client does not queue behind clients that never read their replies.
     pub(super) fn reply_max(&self, connection: &Connection, is_last: bool) -> usize {
         let pool = self.pool(Resource::Output);
-        let has_reserve = is_last && connection.output.is_empty() && pool.used < 2 * pool.max;
+        let has_reserve = is_last && connection.output.is_empty() && pool.has_space(2 * pool.max);
         if has_reserve || self.is_open(connection, Resource::Output) { usize::MAX } else { SMALL_REPLY }
     }
 
@@ -261,7 +325,7 @@ impl Limits {
         }
         if self.is_open(connection, Resource::Input) {
             (connection.usage.frame_reserved, connection.usage.granted) = (4 + length, None);
-            connection.activity.assume_progress();
+            connection.activity.mark_progress();
         } else {
             self.wait(number, connection, Resource::Input, length);
         }
@@ -304,6 +368,8 @@ impl Limits {
 
     /// Updates the totals with a connection's current usage.
     pub(super) fn account(&mut self, connection: &mut Connection) {
+        self.release_share(connection);
+
         // Watch events and the responses to four-letter words have their own limits, so they do not count here. A
         // connection that sent a four-letter word is recognized by its session timeout of 0.
         let unsent = if connection.timeout_ms() > 0 { connection.output.footprint() } else { 0 };
@@ -402,49 +468,9 @@ impl Reactor {
         }
     }
 
-    /// To be called once a second: closes the stalled connections that hold space for which others wait.
-    /// `other_watches` is the memory for the watches of the other reactors.
-    pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
-        self.limits.other_watches = other_watches;
-        let (is_paused, limits, mut stalled) = (self.mode.is_paused(), &self.limits, Vec::new());
-        for (number, connection) in self.connections.iter_mut() {
-            let blocks = |resource: Resource| {
-                let pool = limits.pool(resource);
-                pool.has_waiting() && connection.usage.held[resource as usize] > pool.allowance
-            };
-            let reason = match () {
-                () if blocks(Resource::Output) => Some(CloseReason::UnreadReplies),
-                () if blocks(Resource::Input) => Some(CloseReason::IncompleteRequest),
-                () if connection.usage.read_ahead > 0 && limits.is_read_ahead_full() => {
-                    Some(CloseReason::UnreadReplies)
-                }
-                () => None,
-            };
-            // A connection with a full socket does no work, but is marked as heavy, so that the driver serves it last:
-            // many such connections may become writable at once.
-            if connection.is_socket_full {
-                connection.activity.mark_heavy(now_ms + 2 * HEAVY_MS);
-            }
-            let waits = connection.usage.waits_for.or(connection.usage.granted).is_some();
-            let waits_for_server = !connection.is_socket_full
-                && (waits || connection.backpressure.is_held_back() || !connection.queue.is_empty());
-            if connection.activity.check_stalled(waits_for_server, now_ms) {
-                stalled.extend(reason.map(|reason| (number, reason)));
-            }
-            // The server is not reading this client's pings, so the session must not expire for lack of them.
-            let is_unread = waits_for_server && (waits || connection.backpressure.is_held_back() && !is_paused);
-            if let (true, State::Open { touch, .. }) = (is_unread, &connection.state) {
-                touch.touch(now_ms);
-                connection.activity.mark_active(connection.activity.last_active_ms().max(now_ms));
-            }
-        }
-        stalled.into_iter().for_each(|(number, reason)| self.evict(number, reason, now_ms, turn));
-        self.limit_watches(now_ms, turn);
-    }
-
     /// All watches together may take half of the memory. Those of one connection may take a quarter, and an eighth once
     /// the memory budget is used up.
-    fn limit_watches(&mut self, now_ms: i64, turn: &mut Turn) {
+    pub(super) fn limit_watches(&mut self, now_ms: i64, turn: &mut Turn) {
         let Limits { memory, reactors, other_watches, .. } = self.limits;
         let is_short = self.settings.budget.shortages().any(|shortage| shortage == Shortage::Memory);
         let of_one = WATCH_BYTES_MAX.min(memory / if is_short { 8 } else { 4 });

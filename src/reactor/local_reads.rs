@@ -39,6 +39,8 @@ impl Reactor {
         let Some(connection) = self.connections.get_mut(number).filter(|connection| !connection.is_disconnected) else {
             return true;
         };
+        // Little is left of it, or the connection would be backed up.
+        connection.output.unshare_reply();
         let reply_max = self.limits.reply_max(connection, is_last);
         let discovered = self.keeper.as_ref().and_then(|extensions| {
             let name = keeper::discovered_name(op, body)
@@ -117,7 +119,11 @@ impl Reactor {
         if size > SMALL_REPLY {
             self.log.large_replies.check(connection, Some(op), size, path, now_ms);
             connection.usage.consume_grant();
-            connection.activity.assume_progress();
+            connection.activity.mark_progress();
+            // `keeper::Framing` rewrites the output.
+            if self.is_scheduled && connection.framing.is_none() {
+                self.limits.share_reply(connection, size);
+            }
         }
         if !actions.is_empty() {
             self.apply_watch_actions(number, tree.zxid(), actions.drain(..), now_ms);

@@ -36,6 +36,7 @@ mod mode;
 mod output;
 mod oversize;
 mod pause;
+mod pings;
 mod pool;
 mod queue;
 mod read;
@@ -44,8 +45,10 @@ mod reply;
 mod requests;
 mod send_queue;
 mod set_watches;
+mod shared_replies;
 mod slow;
 mod statistics;
+mod sweep;
 mod top_talkers;
 mod watched_paths;
 mod watchers;
@@ -63,8 +66,6 @@ pub use reply::put_write_reply;
 pub use statistics::{ReactorStats, Sizes, count_namespace};
 pub use watches::{Number, WatchKind, WatcherType, Watches};
 
-#[cfg(test)]
-pub(crate) use activity::STALL_MS;
 pub(crate) use catch_up::CatchUps;
 pub(crate) use close_reason::CloseReason;
 #[cfg(test)]
@@ -212,7 +213,8 @@ pub struct Reactor {
     pub(crate) skips_received: bool,
     /// Whether the driver serves heavy connections (see `work.rs`) last, and runs another iteration whenever
     /// [`Reactor::needs_step`] is true. The reactor can then give other connections short iterations, and spread a
-    /// large batch of watch events over several iterations.
+    /// large batch of watch events over several iterations. Such a driver sends with [`Reactor::write_output`], so
+    /// large replies can be shared too.
     pub(crate) is_scheduled: bool,
     pub(crate) linearizable: Linearizable,
     /// Whether `stmk` is enabled. Otherwise it is refused without waiting for its argument.

@@ -47,7 +47,22 @@ impl Reactor {
         }
         // Copies the shared watch events into the buffer, so that the caller sends them too.
         output.end();
+        output.unshare_reply();
         Some(output)
+    }
+
+    /// Like [`Reactor::output`], without copying a shared reply. Passes the output to `write` in parts, at least once,
+    /// until that takes less than it is offered. Returns the bytes taken. After an error, the output is dropped.
+    pub(crate) fn write_output<E>(
+        &mut self,
+        number: Number,
+        mut write: impl FnMut(&[u8]) -> Result<usize, E>,
+    ) -> Result<usize, E> {
+        let Some(Connection { output, framing, .. }) = self.connections.get_mut(number) else { return Ok(0) };
+        if let Some(framing) = framing {
+            framing.translate_output(output);
+        }
+        output.write(&mut write).inspect_err(|_| output.clear())
     }
 
     /// Records that the client has disconnected, and drops its reads and replies. Its remaining writes, often a
@@ -76,11 +91,13 @@ impl Reactor {
         let Some(connection) = self.connections.get_mut(number) else { return false };
         connection.output.consume(count);
         connection.receipts.sent(count);
-        connection.activity.count_transfer(count);
+        if count > 0 {
+            connection.activity.mark_progress();
+        }
         self.limits.count_sent(connection, count);
         if connection.is_socket_full && count > 0 {
             let now_ms = now_ms();
-            connection.activity.mark_active(now_ms);
+            connection.activity.mark_heard(now_ms);
             connection.touch_session(now_ms);
         }
         connection.is_socket_full = !connection.output.is_empty();

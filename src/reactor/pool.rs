@@ -17,6 +17,10 @@ pub(super) struct Pool {
     pub total: usize,
     /// The part of `total` that counts against `max`.
     pub used: usize,
+    /// Like `used`, without the cap of `largest`.
+    uncapped: usize,
+    /// Space beyond `max` for what slow clients hold, so that the others still have the whole pool.
+    pub extension: usize,
     waiting: VecDeque<Number>,
     newest_is_next: bool,
 }
@@ -25,7 +29,17 @@ impl Pool {
     /// A pool that takes at least `holders` connections to fill.
     pub(super) fn new(max: usize, allowance: usize, holders: usize) -> Self {
         let largest = max.div_ceil(holders);
-        Pool { max, allowance, largest, total: 0, used: 0, waiting: VecDeque::new(), newest_is_next: false }
+        Pool {
+            max,
+            allowance,
+            largest,
+            total: 0,
+            used: 0,
+            uncapped: 0,
+            extension: 0,
+            waiting: VecDeque::new(),
+            newest_is_next: false,
+        }
     }
 
     /// The amount to reserve for a connection that needs `amount`.
@@ -33,19 +47,36 @@ impl Pool {
         amount.min(self.largest)
     }
 
+    /// A connection's usage, or 0 if it is within the allowance.
+    pub(super) fn counted(&self, held: usize) -> usize {
+        if held > self.allowance { held } else { 0 }
+    }
+
+    /// Sets the extension to the current usage without `exempt`, up to `most`. It grows only while connections wait.
+    pub(super) fn extend(&mut self, exempt: usize, most: usize) {
+        let most = if self.has_waiting() { most } else { self.extension };
+        self.extension = self.uncapped.saturating_sub(exempt).min(most);
+    }
+
     /// Changes a connection's `share` of the pool to `held`.
     pub(super) fn set(&mut self, share: &mut usize, held: usize) {
         if held != *share {
-            let counted = |held| if held > self.allowance { self.capped(held) } else { 0 };
-            self.used = self.used + counted(held) - counted(*share);
+            let (before, after) = (self.counted(*share), self.counted(held));
+            self.uncapped = self.uncapped + after - before;
+            self.used = self.used + self.capped(after) - self.capped(before);
             self.total = self.total + held - *share;
             *share = held;
         }
     }
 
+    /// Whether less than `most` is used, apart from the extension.
+    pub(super) fn has_space(&self, most: usize) -> bool {
+        self.used < most || self.uncapped < most + self.extension
+    }
+
     /// Whether a connection may exceed its allowance now, without overtaking another.
     pub(super) fn is_open(&self) -> bool {
-        self.used < self.max && self.waiting.is_empty()
+        self.has_space(self.max) && self.waiting.is_empty()
     }
 
     pub(super) fn has_waiting(&self) -> bool {
@@ -54,7 +85,7 @@ impl Pool {
 
     /// Whether [`Pool::next`] has a connection.
     pub(super) fn has_next(&self) -> bool {
-        self.has_waiting() && self.used < self.max
+        self.has_waiting() && self.has_space(self.max)
     }
 
     pub(super) fn enqueue(&mut self, number: Number, is_queued: &mut bool) {

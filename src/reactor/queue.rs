@@ -133,6 +133,9 @@ pub(super) struct RequestQueue {
     /// The estimated reply size of each carried read, oldest first.
     carried: VecDeque<usize>,
     carried_bytes: usize,
+    /// The pings among the carried reads, and how many of them have been answered early.
+    carried_pings: u32,
+    answered_pings: u32,
     set_watches: Option<Box<Cursor>>,
 }
 
@@ -207,6 +210,7 @@ impl RequestQueue {
         while let Some(Entry::Read(read)) = self.entries.pop_back_if(|entry| matches!(entry, Entry::Read(_))) {
             self.read_bytes -= QUEUED_BYTES + read.body.len();
             self.carried_bytes += read.reply_bytes;
+            self.carried_pings += u32::from(read.op == OpCode::PING);
             reads.push(WaitingRead { multi_read, ..read });
         }
         reads.reverse();
@@ -214,11 +218,35 @@ impl RequestQueue {
         reads
     }
 
-    /// Records the reply to the oldest carried read. Returns the size that was estimated for it.
-    pub(super) fn complete_carried_read(&mut self) -> usize {
+    /// Records the reply to the oldest carried read. Returns the size that was estimated for it, or `None` for a
+    /// ping that has been answered already.
+    pub(super) fn complete_carried_read(&mut self, op: OpCode) -> Option<usize> {
         let estimate = self.carried.pop_front().unwrap_or(0);
         self.carried_bytes -= estimate;
-        estimate
+
+        if op == OpCode::PING {
+            self.carried_pings = self.carried_pings.saturating_sub(1);
+            if self.answered_pings > 0 {
+                self.answered_pings -= 1;
+                return None;
+            }
+        }
+        Some(estimate)
+    }
+
+    /// Takes the oldest unanswered ping, for the caller to answer. Returns false if there is none.
+    pub(super) fn take_ping(&mut self) -> bool {
+        if self.answered_pings < self.carried_pings {
+            self.answered_pings += 1;
+            return true;
+        }
+
+        let is_ping = |entry: &Entry| matches!(entry, Entry::Read(read) if read.op == OpCode::PING);
+        let position = self.entries.iter().position(is_ping);
+        let Some(Entry::Read(ping)) = position.and_then(|at| self.entries.remove(at)) else { return false };
+        self.read_bytes -= QUEUED_BYTES + ping.body.len();
+        self.after_removal();
+        true
     }
 
     /// Queues a submitted write of `bytes` bytes. [`RequestQueue::carry_reads`] must be called first.

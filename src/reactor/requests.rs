@@ -7,6 +7,7 @@ use super::connection::State;
 use super::input::Frame;
 use super::limits::SMALL_REPLY;
 use super::local_reads::LocalRead;
+use super::pings::PING_XID;
 use super::queue::PendingWrite;
 use super::work::{self, HEAVY_WORK};
 use super::{CloseReason, HEADER, Number, Reactor, Submission, Turn, Wanted, is_submitted};
@@ -54,7 +55,7 @@ impl Reactor {
                 turn,
             );
         }
-        let xid = if op == OpCode::PING { -2 } else { header.xid };
+        let xid = if op == OpCode::PING { PING_XID } else { header.xid };
         if connection.dialect.lacks(op) {
             return self.close_with_error(
                 number,

@@ -198,6 +198,27 @@ def slow_readers(server, arguments):
     return f"{count} connections, {(peak - before) // 1024 // count} KiB each, bound {bound // count // 1024}"
 
 
+def pausing_readers(server, arguments):
+    """Readers of equal and of different large znodes pause in the middle of the reply. None is closed or holds up another."""
+    values = [bytes([n]) * 900_000 for n in range(50)]
+    with Client(server.port) as client:
+        for n, value in enumerate(values):
+            assert client.call(1, create(f"/large-{n}", value))[0] == 0
+
+    readers = [(Client(server.port, receive_buffer=65536, timeout_ms=120000), n) for n in [*range(50), *[0] * 50]]
+    for reader, n in readers:
+        reader.socket.sendall(request(1, 4, string(f"/large-{n}") + b"\0"))
+    for reader, n in readers:
+        assert reader.read(24)[16:] == i(0, len(values[n]))
+    time.sleep(3)
+
+    for reader, n in readers:
+        with reader:
+            assert reader.read(len(values[n]) + 68)[:-68] == values[n]
+            assert reader.call(3, string("/") + b"\0")[0] == 0
+    return f"{len(readers)} connections"
+
+
 def writes_before_it_reads(server, arguments):
     """As kazoo with many calls at once: neither answers nor requests fit into the kernel's buffers, and it is stuck in a write."""
     value, count = b"w" * 900_000, 40
@@ -308,7 +329,7 @@ def connect_storm(server, arguments):
 
 
 CASES = [bad_frames, large_multi, byte_by_byte, many_watches, unread_events, connect_storm, slow_readers,
-         writes_before_it_reads, half_open]
+         pausing_readers, writes_before_it_reads, half_open]
 
 
 def main():

@@ -2,14 +2,17 @@
 
 use super::*;
 use crate::policy::guard::{Budget, Budgets, Usage};
-use crate::reactor::{ITERATION_WORK, POOL_BYTES, STALL_MS, WRITE_WORK_MAX, event};
+use crate::reactor::{ITERATION_WORK, POOL_BYTES, WRITE_WORK_MAX, event};
 use crate::wire::proto::acl::READ;
 
 const MB: usize = 1 << 20;
+pub(super) const STALL_MS: i64 = TIMEOUT_MS as i64 * 2 / 3;
+/// With this much memory, a pool is extended by at most its own size.
+pub(super) const SMALL_MEMORY: Option<u64> = Some(16 * POOL_BYTES as u64);
 const SET_WATCHES_MAX: usize = 3 * MB;
 
 /// A client of reactor 0 that has created `/a` with this much data.
-fn with_a_node_of(size: usize) -> (World, Client) {
+pub(super) fn with_a_node_of(size: usize) -> (World, Client) {
     let mut world = World::with(|settings| settings.audit = false);
     world.reactors[0].set_watches_max = SET_WATCHES_MAX;
     let a = world.connect(0);
@@ -20,15 +23,15 @@ fn with_a_node_of(size: usize) -> (World, Client) {
     (world, a)
 }
 
-fn crowd(world: &mut World, size: usize) -> Vec<Client> {
+pub(super) fn crowd(world: &mut World, size: usize) -> Vec<Client> {
     (0..size).map(|_| world.connect(0)).collect()
 }
 
-fn read_of(op: OpCode, path: &str) -> Vec<u8> {
+pub(super) fn read_of(op: OpCode, path: &str) -> Vec<u8> {
     request(1, op, &PathWatchRequest { path: Some(path.into()), watch: false })
 }
 
-fn write_of(path: &str, size: usize) -> Vec<u8> {
+pub(super) fn write_of(path: &str, size: usize) -> Vec<u8> {
     request(2, OpCode::SET_DATA, &SetDataRequest { path: Some(path.into()), data: Some(&vec![8; size]), version: -1 })
 }
 
@@ -41,7 +44,7 @@ fn set_watches(data: &[String], exist: &[String], child: &[String]) -> Vec<u8> {
 /// What the driver does for the clients of reactor 0.
 impl World {
     /// Reads the socket for as long as the reactor wants it. Returns how many bytes that were.
-    fn offer(&mut self, client: Client, bytes: &[u8]) -> usize {
+    pub(super) fn offer(&mut self, client: Client, bytes: &[u8]) -> usize {
         let mut taken = 0;
         loop {
             let reactor = &self.reactors[0];
@@ -96,7 +99,7 @@ fn bounded_unread_replies_of_a_crowd_fit_the_pool_and_the_crowd_pays() {
     let multi_read = request(1, OpCode::MULTI_READ, &multi(OpCode::GET_DATA, parts));
     for requests in [read.repeat(8), [&write[..], &read.repeat(31), &write].concat(), multi_read.repeat(2)] {
         let (mut world, a) = with_a_node_of(1_000_000);
-        world.reactors[0].share_limits(1, Some(16 * POOL_BYTES as u64));
+        world.reactors[0].share_limits(1, SMALL_MEMORY);
         let stalled = crowd(&mut world, 60);
         for round in 0..2 {
             for client in &stalled {

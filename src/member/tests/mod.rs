@@ -31,6 +31,7 @@ mod oversize;
 mod sequences;
 mod sessions;
 mod sickness;
+mod slow_clients;
 mod statistics;
 mod watches;
 

@@ -229,6 +229,7 @@ pub fn run(
     });
     runtime.block_on(async move {
         spawn_local(event_loop.clone().sweep());
+        spawn_local(event_loop.clone().enforce_limits());
         spawn_local(event_loop.clone().submit_pending());
         spawn_local(event_loop.clone().watch_links());
         if let Some(listeners) = listeners {
@@ -383,7 +384,7 @@ impl EventLoop {
         }
     }
 
-    /// Once a second, closes idle connections and enforces the memory limits.
+    /// Once a second, closes idle connections and updates the statistics.
     async fn sweep(self: Rc<Self>) {
         let mut interval = tokio::time::interval(Duration::from_secs(1));
         let mut silent = Vec::new();
@@ -401,8 +402,21 @@ impl EventLoop {
                 sockets.reactor.note_close(number, CloseReason::IdleTimeout);
                 sockets.close(number);
             }
-            sockets.enforce_limits(now_ms);
             sockets.wake_blocked();
+        }
+    }
+
+    /// Enforces the memory limits, and answers the pings of connections that wait.
+    async fn enforce_limits(self: Rc<Self>) {
+        let interval = Duration::from_millis(self.sockets().reactor.sweep_interval_ms().unsigned_abs());
+        loop {
+            tokio::time::sleep(interval).await;
+            self.run(|sockets| {
+                if sockets.reactor.connections().next().is_some() {
+                    sockets.step(None);
+                    sockets.enforce_limits(self.shared.driver.clock.now_ms());
+                }
+            });
         }
     }
 

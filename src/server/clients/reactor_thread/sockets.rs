@@ -197,7 +197,7 @@ impl Sockets {
         self.request_step();
     }
 
-    /// Closes the connections that hold memory which others need.
+    /// Runs the reactor's periodic check of all connections.
     pub fn enforce_limits(&mut self, now_ms: i64) {
         self.reactor.enforce_limits(self.driver.watches.bytes_of_others(self.id), now_ms, &mut self.effects);
         self.driver.watches.update(self.id, &mut self.reactor);
@@ -217,16 +217,14 @@ impl Sockets {
             slot.blocked = false;
             return;
         }
-        let Some(output) = self.reactor.output(number) else { return };
-        let sent = match &mut slot.tls_session {
-            Some(tls_session) => tls_session.send(&slot.stream, output.waiting()),
-            None => send(&slot.stream, output.waiting()),
-        };
+        let sent = self.reactor.write_output(number, |bytes| match &mut slot.tls_session {
+            Some(tls_session) => tls_session.send(&slot.stream, bytes),
+            None => send(&slot.stream, bytes),
+        });
         let tls_blocked = sent.is_ok() && slot.tls_session.as_ref().is_some_and(TlsSession::is_blocked);
         let sent = sent.unwrap_or_else(|_| {
             // The client has disconnected. The connection's task will close it.
             slot.closing = true;
-            output.clear();
             0
         });
         let waits = self.reactor.sent(number, sent, || self.driver.clock.now_ms());

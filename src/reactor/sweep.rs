@@ -1,0 +1,101 @@
+//! The periodic check of all connections. It keeps the clients that wait for the server alive, makes room beside slow
+//! clients, and closes stalled ones when no room is left. Its times derive from each session's timeout. The limits on
+//! memory are in `limits`.
+
+use super::connection::Connection;
+use super::limits::Resource;
+use super::work::HEAVY_MS;
+use super::{Reactor, Turn};
+
+/// The checks in the shortest session timeout. A ping may need three of them to be answered, and kazoo allows a third of
+/// the timeout for that.
+const SWEEPS_PER_TIMEOUT: i64 = 16;
+const INTERVAL_MIN_MS: i64 = 50;
+const INTERVAL_MAX_MS: i64 = 1_000;
+/// A connection is *delayed* when its requests have waited for the server for this share of its session timeout.
+const DELAYED_PERCENT: i64 = 5;
+
+impl Connection {
+    /// Whether the server's own limits keep it from taking the next request.
+    fn is_held_up(&self, is_paused: bool) -> bool {
+        self.usage.is_waiting()
+            || self.usage.has_grant()
+            || !is_paused && (self.backpressure.is_held_back() || self.backpressure.is_throttled())
+    }
+
+    fn waits_for_server(&self) -> bool {
+        !self.is_socket_full && (self.is_held_up(false) || !self.queue.is_empty())
+    }
+
+    /// Keeps the session of a connection that is held up from expiring. Some libraries do not ping while they wait, and
+    /// cannot be told from a dead client. So while the socket is read, silence is excused for one timeout only.
+    fn excuse_silence(&mut self, is_read: bool, now_ms: i64) {
+        if !is_read {
+            self.activity.mark_heard(now_ms);
+        }
+        if self.activity.silence_ms(now_ms) <= i64::from(self.timeout_ms()) {
+            self.activity.mark_active(now_ms);
+            self.touch_session(now_ms);
+        }
+    }
+}
+
+impl Reactor {
+    /// How often the driver calls [`Reactor::enforce_limits`].
+    pub(crate) fn sweep_interval_ms(&self) -> i64 {
+        (i64::from(self.settings.min_session_timeout_ms) / SWEEPS_PER_TIMEOUT).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS)
+    }
+
+    /// Checks all connections. It may answer pings, so it follows [`Reactor::run`], which has applied any pause or close
+    /// (F1). `other_watches` is the memory for the watches of the other reactors.
+    pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
+        let is_paused = self.mode.is_paused();
+        let mut delayed = Vec::new();
+        let mut stalled = Vec::new();
+        let mut queued_input = 0;
+
+        for (number, connection) in self.connections.iter_mut() {
+            let timeout_ms = match connection.timeout_ms() {
+                0 => self.settings.sessionless_timeout_ms,
+                timeout_ms => i64::from(timeout_ms),
+            };
+            // A connection with a full socket does no work, but is marked as heavy, so that the driver serves it last:
+            // many such connections may become writable at once.
+            if connection.is_socket_full {
+                connection.activity.mark_heavy(now_ms + 2 * HEAVY_MS);
+            }
+
+            let waits = connection.waits_for_server();
+            if waits || self.withheld.contains(number) {
+                connection.activity.mark_progress();
+                queued_input += self.limits.counted(connection, Resource::Input);
+            }
+            if connection.activity.check_stalled(timeout_ms, now_ms) {
+                stalled.extend(self.limits.blocks_others(connection).map(|reason| (number, reason)));
+            }
+
+            let waited_ms = connection.activity.check_waiting(waits && !connection.is_disconnected, now_ms);
+            if waited_ms.is_some() && connection.is_held_up(is_paused) {
+                connection.excuse_silence(connection.listens_for_pings(&self.limits), now_ms);
+            }
+            connection.is_delayed = waited_ms.is_some_and(|ms| ms >= timeout_ms * DELAYED_PERCENT / 100);
+            if connection.is_delayed && !is_paused {
+                delayed.push(number);
+            }
+        }
+
+        // The order of a hash table must not reach the outputs.
+        delayed.sort_unstable();
+        stalled.sort_unstable_by_key(|(number, _)| *number);
+        for number in delayed {
+            self.answer_waiting_ping(number);
+            // The driver may also have to start reading the socket.
+            turn.flush.push(number);
+        }
+        stalled.into_iter().for_each(|(number, reason)| self.evict(number, reason, now_ms, turn));
+
+        self.limits.extend_pools(queued_input);
+        self.limits.other_watches = other_watches;
+        self.limit_watches(now_ms, turn);
+    }
+}
