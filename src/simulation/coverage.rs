@@ -64,6 +64,13 @@ counters! {
     LearnerDiverged = "strict: transaction applied wrongly by a learner",
     LeaderDiverged = "strict: transaction applied wrongly by a leader",
     MajorityWiped = "disaster: all members but one wiped",
+    MildPause = "mild: process paused",
+    MildLinkStall = "mild: links stalled",
+    MildDiskStall = "mild: disk stalled",
+    MildLag = "mild: lagging member",
+    MildSlowDisk = "mild: slow disk",
+    MildNarrowLink = "mild: write burst on a narrow link",
+    MildOverlap = "mild: interruption during a slowdown",
 }
 
 counters! {
@@ -124,4 +131,6 @@ counters! {
     RequestBatch = "consecutive forwarded requests in one batch",
     CumulativeAck = "one ACK for several proposals",
     CumulativeCommit = "one COMMIT for several proposals",
+    MildElection = "mild: leader elected early",
+    MildSilentDeath = "mild: client dies without closing its socket",
 }

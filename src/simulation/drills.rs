@@ -55,6 +55,7 @@ impl Drill {
             FaultMode::Strict => {
                 &[LaggingQuorum, LaggingQuorum, ForeignMember, CommonMishap, Divergence, Divergence, IdleCorruption]
             }
+            FaultMode::Mild => unreachable!("the mild mode has no drills"),
             FaultMode::Disaster => &[LaggingQuorum, ForeignMember, MajorityWiped, ScaleToOne, RestoreAll],
         };
         *choices.choose(random).expect("no list is empty")

@@ -9,11 +9,13 @@
 mod check;
 mod clients;
 mod coverage;
+mod delays;
 mod drills;
 mod driver;
 mod ensemble;
 mod inject;
 mod journal;
+mod mild;
 mod network;
 mod phases;
 mod plan;
@@ -40,10 +42,12 @@ pub enum FaultMode {
     Strict,
     /// No budget: no member discards what it has served, and the members of one leader serve one tree.
     Disaster,
+    /// Only short delays: clients may wait, and suffer no other harm.
+    Mild,
 }
 
 impl FaultMode {
-    /// Each pair of seeds has both modes. The lowest bit alone would not do, because it also chooses features.
+    /// Each pair of seeds has the strict and the disaster mode. The lowest bit alone would not do, because it also chooses features.
     pub fn of(seed: u64) -> Self {
         if seed.count_ones().is_multiple_of(2) { FaultMode::Strict } else { FaultMode::Disaster }
     }
@@ -56,6 +60,8 @@ pub struct Options {
     pub mutant: Option<Mutant>,
     /// Print every event to standard error.
     pub verbose: bool,
+    /// A verbose run prints packets and requests only between these times. By default a mild run prints none.
+    pub details_between: Option<(i64, i64)>,
     /// Also check the trace against the invariants of Zab's model.
     pub traced: bool,
     /// Do not check the single rules D1 to D4 and D9, but only the consequences of breaking one.

@@ -4,10 +4,11 @@
 use super::check::SnapshotEnd;
 use super::coverage::Fault;
 use super::driver::Task;
+use super::mild::Harm;
 use super::world::{Event, World};
 use crate::consensus::election::Notification;
 use crate::consensus::extension::Extension;
-use crate::consensus::zab::{LinkId, Packet, ServerId};
+use crate::consensus::zab::{LinkId, Packet, ServerId, kind};
 use crate::member::Port;
 use std::collections::VecDeque;
 
@@ -15,6 +16,7 @@ use std::collections::VecDeque;
 pub const LEARNER: usize = 0;
 /// The side that has accepted.
 pub const MASTER: usize = 1;
+const PACKET_HEADER_BYTES: usize = 20;
 
 /// What travels on an election connection.
 pub type Ballot = (Notification, Option<Extension>);
@@ -31,6 +33,17 @@ pub enum Message {
         end: Option<SnapshotEnd>,
     },
     Fin,
+}
+
+impl Message {
+    /// About how many bytes it takes on the network.
+    fn size(&self) -> usize {
+        match self {
+            Message::Packet(packet) => PACKET_HEADER_BYTES + packet.data.as_ref().map_or(0, |data| data.len()),
+            Message::Snapshot { bytes, .. } => bytes.len(),
+            Message::Syn(_) | Message::Fin => 0,
+        }
+    }
 }
 
 /// One side of a connection.
@@ -71,6 +84,13 @@ impl World {
             self.count(Fault::Delay);
             latency = self.range(10, 400);
         }
+
+        let [from, to] = [side, 1 - side].map(|side| self.wires[&wire].ends[side].node);
+        if matches!(message, Message::Packet(Packet { kind: kind::SNAP, .. })) {
+            self.harm(Harm::SnapshotSent, format_args!("server {} sends a snapshot to server {}", from + 1, to + 1));
+        }
+
+        latency += self.delays.send(from, to, message.size(), self.now) - self.now;
         self.enqueue(wire, 1 - side, latency, message);
     }
 
@@ -131,7 +151,8 @@ impl World {
         // A machine that is up resets the connection.
         if self.nodes[to].process.is_some() && !std::mem::replace(&mut wire.is_broken, true) {
             wire.ends[1 - side].incoming.clear();
-            self.enqueue(id, 1 - side, 2, Message::Fin);
+            let latency = 2 + self.delays.arrival(to, from, self.now) - self.now;
+            self.enqueue(id, 1 - side, latency, Message::Fin);
         }
     }
 
@@ -218,7 +239,8 @@ impl World {
     fn transmit_vote(&mut self, from: usize, to: usize, notification: Ballot) {
         let incarnations = [from, to].map(|n| self.nodes[n].incarnation);
         // The same latency for all keeps their order.
-        self.at(self.now + 2, Event::Vote { from, to, incarnations, notification: Box::new(notification) });
+        let at = self.delays.send_vote(from, to, self.now) + 2;
+        self.at(at, Event::Vote { from, to, incarnations, notification: Box::new(notification) });
     }
 
     pub fn vote_arrives(&mut self, from: usize, to: usize, incarnations: [u64; 2], notification: Ballot) {

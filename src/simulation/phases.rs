@@ -33,7 +33,7 @@ impl Run {
     pub fn new(mode: FaultMode, seed: u64, options: Options) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let mut world = World::new(Plan::draw(mode, seed, &mut random), random, options);
-        if options.verbose {
+        if options.verbose && mode != FaultMode::Mild {
             eprintln!("{:?}", world.plan);
         }
         Run { injector: Injector::new(&mut world), world }
@@ -41,6 +41,9 @@ impl Run {
 
     /// Runs to the final comparison or to the first violation.
     pub fn complete(&mut self) {
+        if let Some(plan) = self.world.plan.mild.clone() {
+            return self.complete_mild(&plan);
+        }
         match self.run_phases() {
             Ok(()) => self.world.check().compare_all(),
             Err(what) => self.world.history.fail_always(format!("liveness: the faults have ended, but {what}")),

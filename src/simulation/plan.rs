@@ -5,6 +5,7 @@ use super::FaultMode;
 use super::clients::SUPER_USER;
 use super::drills::Drill;
 use super::inject::{Accident, Kind};
+use super::mild::{self, MildPlan};
 use crate::config::{Config, Ensemble};
 use crate::consensus::zab::ServerId;
 use crate::disk::{Filling, LogOptions};
@@ -23,7 +24,7 @@ use std::sync::Arc;
 
 pub const TICK_MS: i64 = 200;
 /// `initLimit`.
-pub const INIT_MS: i64 = 2_000;
+const INIT_MS: i64 = 2_000;
 /// The longest time between two parts of a SNAP sync, as a rule.
 pub const STREAM_PAUSE_MS: i64 = 25;
 /// An ensemble of three that grows by restarts has so many voters in the end.
@@ -48,6 +49,7 @@ pub enum Sessions {
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub mode: FaultMode,
+    pub mild: Option<MildPlan>,
     pub is_standalone: bool,
     pub voters: usize,
     /// Quorums are those of groups and weights.
@@ -66,7 +68,7 @@ pub struct Plan {
     pub grows: bool,
     pub drill: Option<Drill>,
     /// One bit for each server that has a `dataLogDir`.
-    log_volumes: u8,
+    pub log_volumes: u8,
     pub scrub_pause_ms: i64,
     /// The driver writes a single record on the thread that reads input.
     pub writes_inline: bool,
@@ -84,8 +86,8 @@ pub struct Plan {
     pub has_clock_jumps: bool,
     pub settings: Settings,
     pub log: LogOptions,
-    config: Config,
-    policy: Arc<Policy>,
+    pub config: Config,
+    pub policy: Arc<Policy>,
 
     /// The top-level znode below which clients work, or the empty string.
     pub root: &'static str,
@@ -120,7 +122,7 @@ pub struct Plan {
     pub java_syncs: f64,
 }
 
-fn one_of<T: Copy, const N: usize>(random: &mut StdRng, choices: [T; N]) -> T {
+pub fn one_of<T: Copy, const N: usize>(random: &mut StdRng, choices: [T; N]) -> T {
     choices[random.random_range(0..N)]
 }
 
@@ -131,6 +133,9 @@ impl Plan {
     }
 
     pub fn draw(mode: FaultMode, seed: u64, random: &mut StdRng) -> Self {
+        if mode == FaultMode::Mild {
+            return mild::draw(random);
+        }
         let plan = Plan::draw_mixed(mode, seed, random);
         if mode == FaultMode::Disaster {
             return plan;
@@ -165,7 +170,7 @@ impl Plan {
         }
     }
 
-    fn draw_mixed(mode: FaultMode, seed: u64, random: &mut StdRng) -> Self {
+    pub fn draw_mixed(mode: FaultMode, seed: u64, random: &mut StdRng) -> Self {
         let mut kinds: Vec<Kind> = Kind::ALL.iter().copied().filter(|_| random.random_bool(0.6)).collect();
         if kinds.is_empty() {
             kinds = Kind::ALL.to_vec();
@@ -221,6 +226,7 @@ impl Plan {
             grows,
             drill,
             mode,
+            mild: None,
             root,
             sets_root_acl: random.random_bool(0.2),
             log_volumes: one_of(random, [0, 0b1010_1010, u8::MAX]),
@@ -333,8 +339,12 @@ impl Plan {
     }
 }
 
-fn draw_config(random: &mut StdRng, reconfigures: bool, sessions: Sessions) -> Config {
+pub fn default_config() -> Config {
     thread_local!(static DEFAULT: Config = Config::default());
+    DEFAULT.with(Config::clone)
+}
+
+fn draw_config(random: &mut StdRng, reconfigures: bool, sessions: Sessions) -> Config {
     Config {
         tick_time_ms: TICK_MS as i32,
         init_limit_ticks: (INIT_MS / TICK_MS) as i32,
@@ -346,7 +356,7 @@ fn draw_config(random: &mut StdRng, reconfigures: bool, sessions: Sessions) -> C
         snap_count: one_of(random, [10, 50, 200]),
         autopurge_purge_interval_hours: 1,
         snapshot_size_factor: one_of(random, [-1.0, -1.0, 0.0, 0.0, 0.33]),
-        ..DEFAULT.with(Config::clone)
+        ..default_config()
     }
 }
 

@@ -4,10 +4,12 @@
 use super::check::{Checker, History};
 use super::clients::{Client, Connection};
 use super::coverage::{FAULTS, Fault, SITUATIONS, Situation};
+use super::delays::Delays;
 use super::driver::{Node, Task};
 use super::ensemble::{Part, first, members};
 use super::inject::Action;
 use super::journal::Journal;
+use super::mild::Harms;
 use super::network::{Ballot, Wire};
 use super::plan::{GROWN_VOTERS, Plan};
 use super::{Options, Report};
@@ -97,6 +99,8 @@ pub struct World {
     pub cut: BTreeSet<(usize, usize)>,
     /// The narrow directions: the time that each message takes, and until when.
     pub narrow: BTreeMap<(usize, usize), (i64, i64)>,
+    pub delays: Delays,
+    pub harms: Harms,
     pub clients: Vec<Client>,
     pub connections: BTreeMap<u64, Connection>,
     pub history: History,
@@ -139,12 +143,14 @@ impl World {
             wires: BTreeMap::new(),
             cut: BTreeSet::new(),
             narrow: BTreeMap::new(),
+            delays: Delays::new(&plan),
+            harms: Harms::default(),
             clients: (0..plan.clients).map(|c| Client::new(&plan, c)).collect(),
             connections: BTreeMap::new(),
             history: History::new(&plan, first(&members(&parts, plan.grouped))),
             checker: Checker::new(&plan, options),
             report: Report { faults: vec![0; FAULTS.len()], ..Report::default() },
-            journal: Journal::new(options.verbose),
+            journal: Journal::new(plan.mode, options),
             is_calm: false,
             may_reconfigure: plan.reconfigures,
             corrupts_next_leader: false,
@@ -152,7 +158,9 @@ impl World {
         };
         world.report.situations = vec![0; SITUATIONS.len()];
         (0..world.nodes.len()).for_each(|n| world.within(0, 100, Event::Boot(n)));
-        (0..world.clients.len()).for_each(|c| world.at(500, Event::Client(c)));
+        if world.plan.mild.is_none() {
+            (0..world.clients.len()).for_each(|c| world.at(500, Event::Client(c)));
+        }
         world
     }
 

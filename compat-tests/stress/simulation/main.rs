@@ -30,12 +30,18 @@ const QUICK_MUTANTS: &[Mutant] = &[
 ];
 const QUICK_SEEDS: u64 = 100;
 
+/// Whether the name of a counter or the description of a mutant assigns it to the mild mode.
+fn is_mild(text: &str) -> bool {
+    text.starts_with("mild: ")
+}
+
 /// Simulates whole ensembles, one for each seed.
 #[derive(Parser)]
 #[command(name = "simulate")]
 struct Arguments {
-    /// strict: within the fault budget; disaster: without one. By default each pair of seeds has both.
-    #[arg(long, value_parser = ["strict", "disaster"])]
+    /// strict: within the fault budget; disaster: without one; mild: only short delays, which must harm no client. By
+    /// default each pair of seeds has the first two.
+    #[arg(long, value_parser = ["strict", "disaster", "mild"])]
     mode: Option<String>,
     /// How many seeds.
     #[arg(long, default_value_t = 1000)]
@@ -46,6 +52,9 @@ struct Arguments {
     /// Runs one seed, and tells everything.
     #[arg(long)]
     seed: Option<u64>,
+    /// With --seed: prints packets and requests only between these times. By default a mild seed prints none.
+    #[arg(long, requires = "seed", num_args = 2, value_names = ["FROM_MS", "TO_MS"])]
+    details: Option<Vec<i64>>,
     /// Puts each of the historical bugs back and looks how many seeds it takes to find it; fails if one is not found.
     #[arg(long)]
     mutants: bool,
@@ -73,16 +82,22 @@ struct Arguments {
 }
 
 impl Arguments {
-    fn mode_of(&self, seed: u64) -> FaultMode {
+    fn mode_of(&self, seed: u64, mutant: Option<Mutant>) -> FaultMode {
         match self.mode.as_deref() {
             Some("strict") => FaultMode::Strict,
+            Some("mild") => FaultMode::Mild,
             Some(_) => FaultMode::Disaster,
+            None if mutant.is_some_and(|mutant| is_mild(mutant.text())) => FaultMode::Mild,
             None => FaultMode::of(seed),
         }
     }
 
     /// Whether a long run must count the fault or situation with this name, which may begin with a mode.
     fn expects(&self, name: &str) -> bool {
+        let runs_mild = self.mode.as_deref() == Some("mild");
+        if runs_mild || is_mild(name) {
+            return runs_mild && is_mild(name);
+        }
         name.split_once(": ").zip(self.mode.as_ref()).is_none_or(|((own, _), mode)| own == mode || own.contains(' '))
     }
 }
@@ -101,14 +116,20 @@ fn main() {
         traced: arguments.model,
         consequences_only: arguments.consequences,
         verbose: arguments.seed.is_some(),
+        details_between: arguments.details.as_ref().map(|times| (times[0], times[1])),
     };
     if let Some(seed) = arguments.seed {
         // The servers' own log lines appear between the simulator's.
-        tracing_subscriber::fmt().without_time().with_target(false).with_writer(std::io::stderr).init();
-        match run_in(arguments.mode_of(seed), seed, options) {
+        tracing_subscriber::fmt()
+            .without_time()
+            .with_target(false)
+            .with_ansi(false)
+            .with_writer(std::io::stderr)
+            .init();
+        match run_in(arguments.mode_of(seed, mutant), seed, options) {
             Ok(report) => println!("seed {seed} holds: {report:?}"),
             Err(failure) => {
-                tell(&failure, arguments.mode_of(failure.seed), mutant, 0);
+                tell(&failure, arguments.mode_of(seed, mutant), mutant, 0);
                 std::process::exit(1);
             }
         }
@@ -154,7 +175,7 @@ fn search(
                     if seed >= last {
                         break;
                     }
-                    let result = run_in(arguments.mode_of(seed), seed, options);
+                    let result = run_in(arguments.mode_of(seed, options.mutant), seed, options);
                     let mut each = each.lock().unwrap_or_else(PoisonError::into_inner);
                     if !(*each)(seed, result) {
                         stop.store(true, Ordering::Relaxed);
@@ -204,7 +225,7 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
                 sums.failures += 1;
                 tell(
                     &failure,
-                    arguments.mode_of(failure.seed),
+                    arguments.mode_of(failure.seed, options.mutant),
                     options.mutant,
                     if arguments.keep_going { 0 } else { 60 },
                 );
@@ -224,7 +245,9 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
     let took = started.elapsed().as_secs_f64();
     let counted = FAULTS.iter().zip(&sums.report.faults).chain(SITUATIONS.iter().zip(&sums.report.situations));
     println!("{:>12} {:>8}", "times", "seeds");
-    counted.clone().zip(&sums.seeds_with).for_each(|((name, count), seeds)| println!("{count:>12} {seeds:>8}  {name}"));
+    let rows =
+        counted.clone().zip(&sums.seeds_with).filter(|((name, count), _)| **count > 0 || arguments.expects(name));
+    rows.for_each(|((name, count), seeds)| println!("{count:>12} {seeds:>8}  {name}"));
     println!("{:>12}           faults in all", sums.report.faults.iter().sum::<u64>());
     let is_absent = |(name, count): &(&&str, &u64)| **count == 0 && arguments.expects(name);
     let absent: Vec<&str> = counted.filter(is_absent).map(|(name, _)| *name).collect();
@@ -263,14 +286,21 @@ fn seeds(arguments: &Arguments, options: Options) -> bool {
 fn mutants(arguments: &Arguments, options: Options) -> bool {
     let mut survivors = 0;
     let mutants = if arguments.quick { QUICK_MUTANTS } else { Mutant::ALL };
-    for mutant in mutants {
+    let fits = |mutant: &Mutant| arguments.mode.as_ref().is_none_or(|mode| (mode == "mild") == is_mild(mutant.text()));
+    let mutants = Vec::from_iter(mutants.iter().copied().filter(fits));
+    for mutant in &mutants {
         let started = Instant::now();
         let end = Some(started + Duration::from_secs(arguments.patience));
         let (mut found, mut seeds) = (None, 0u64);
         search(arguments, Options { mutant: Some(*mutant), ..options }, end, |_, result| {
             seeds += 1;
+            // A seed that also fails without the mutant has not found it.
+            let is_caused = |failure: &Failure| {
+                let mode = arguments.mode_of(failure.seed, Some(*mutant));
+                run_in(mode, failure.seed, Options { mutant: None, ..options }).is_ok()
+            };
             // Others may end well beside it, and later.
-            found = found.take().or(result.err());
+            found = found.take().or_else(|| result.err().filter(is_caused));
             found.is_none() && !(arguments.quick && seeds >= QUICK_SEEDS)
         });
         let took = started.elapsed().as_secs_f64();

@@ -211,6 +211,11 @@ impl History {
         self.established.last_key_value().map_or(0, |(epoch, _)| *epoch)
     }
 
+    /// The server that has established it.
+    pub fn newest_leader(&self) -> usize {
+        self.established.last_key_value().map_or(0, |(_, (node, _))| *node)
+    }
+
     pub fn last(&self) -> Zxid {
         self.committed.last().map_or(Zxid::ZERO, |last| last.zxid)
     }

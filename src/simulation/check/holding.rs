@@ -25,7 +25,8 @@ impl Check<'_> {
     /// A paused reactor has taken its deliveries, and this connection of a session is still open. The core must wake
     /// before the session can expire, and within 60 % of its timeout from the last sign of a leader (F2).
     pub fn held(&mut self, p: &Process, id: u64) {
-        let (now_ms, timeout_ms) = (self.clock(p.n), i64::from(self.plan.session_timeout_ms));
+        let granted_ms = self.connections.get(&id).map(|connection| self.clients[connection.client].timeout_ms);
+        let (now_ms, timeout_ms) = (self.clock(p.n), granted_ms.unwrap_or(self.plan.session_timeout_ms.into()));
         let Some(hold) = self.state.holds.get_mut(&id) else { return };
         hold.held_in = Some(p.shared.pause_changes.get());
         let may_expire_ms = hold.read_ms.max(p.status.serving_since_ms) + timeout_ms;

@@ -15,6 +15,7 @@ use crate::disk::{EpochFile, Epochs, StoreError};
 use crate::member::{Fatal, Job, MembershipChange, Mode, Output, Port, Status};
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Process};
+use crate::simulation::journal::packet_name;
 use crate::simulation::network::LEARNER;
 use crate::state::engine::forwarding_error;
 use crate::wire::jute::Reader;
@@ -391,9 +392,19 @@ impl Check<'_> {
         }
     }
 
+    fn say_packet(&self, p: &Process, verb: &str, id: LinkId, packet: &Packet) {
+        if !self.journal.shows_details(self.now) {
+            return;
+        }
+        let peer = p.links.get(&id).map_or(0, |link| self.wires[&link.wire].ends[1 - link.side].node + 1);
+        let bytes = packet.data.as_ref().map_or(0, Bytes::len);
+        let Packet { kind, zxid, .. } = packet;
+        self.say(p.n, format_args!("{verb} {peer} on {id:x}: {} ({kind}) {zxid}, {bytes} bytes", packet_name(*kind)));
+    }
+
     /// A packet is about to be given to the core.
     pub fn received(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
-        self.say(p.n, format_args!("receives on {id:x}: type {} {}", packet.kind, packet.zxid));
+        self.say_packet(p, "receives from", id, packet);
         let snap_syncs = if packet.kind == kind::ACKEPOCH { snap_syncs(p).collect() } else { Vec::new() };
         let Some(link) = p.links.get_mut(&id) else { return };
         if link.side == LEARNER {
@@ -449,7 +460,7 @@ impl Check<'_> {
     /// What a packet promises must be on disk before it leaves (D2 to D4).
     pub fn sent(&mut self, p: &mut Process, id: LinkId, packet: &Packet) {
         let (n, zxid, epoch) = (p.n, packet.zxid, i64::from(packet.zxid.epoch()));
-        self.say(n, format_args!("sends on {id:x}: type {} {zxid}", packet.kind));
+        self.say_packet(p, "sends to", id, packet);
         if p.links[&id].side != LEARNER {
             self.master_sends(p, id);
         }

@@ -29,7 +29,7 @@ impl Liveness {
 
 impl World {
     fn is_within_read_timeout(&self, c: usize) -> bool {
-        self.now - self.clients[c].liveness.received_at < i64::from(self.plan.session_timeout_ms) * 2 / 3
+        self.now - self.clients[c].liveness.received_at < self.clients[c].timeout_ms * 2 / 3
     }
 
     pub(super) fn note_received(&mut self, c: usize) {

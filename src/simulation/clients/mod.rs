@@ -2,9 +2,12 @@
 //! reconnects to any server. They speak the wire protocol.
 //!
 //! This file has their connections and sessions. `workload` and `mover` choose the requests, `requests` encodes them,
-//! and `replies`, `watches` and `locks` check what comes back.
+//! and `replies`, `watches` and `locks` check what comes back. In the mild mode, `application` acts for a client, by the
+//! rules in `libraries`.
 
+mod application;
 pub mod keeper;
+mod libraries;
 mod locks;
 mod mover;
 mod replies;
@@ -12,9 +15,12 @@ mod requests;
 mod watches;
 mod workload;
 
+pub use application::{Burst, Habits};
+pub use libraries::Library;
 pub use requests::{PING_XID, Write, acl, private_acl};
 
 use super::driver::Task;
+use super::mild::Harm;
 use super::plan::Plan;
 use super::world::{Event, World};
 use crate::member::Mode;
@@ -80,6 +86,9 @@ impl Connection {
 #[derive(Debug, Default)]
 pub struct Client {
     pub session: SessionId,
+    /// The session timeout that the server has granted.
+    pub timeout_ms: i64,
+    application: Option<application::Application>,
     /// It knows that all servers know its session.
     is_global: bool,
     last_seen: Zxid,
@@ -99,6 +108,7 @@ pub struct Client {
 
     connection: Option<u64>,
     connected_at: i64,
+    traffic: libraries::Traffic,
     liveness: locks::Liveness,
     /// The connection has a session.
     is_ready: bool,
@@ -114,7 +124,8 @@ pub struct Client {
 impl Client {
     pub fn new(plan: &Plan, c: usize) -> Self {
         let mover = (c != ADMIN && c <= plan.movers).then(Mover::default);
-        Client { allows_read_only: mover.is_none() && c % 2 == 1, mover, ..Client::default() }
+        let timeout_ms = plan.session_timeout_ms.into();
+        Client { timeout_ms, allows_read_only: mover.is_none() && c % 2 == 1, mover, ..Client::default() }
     }
 
     /// Whether it waits for a reply.
@@ -139,6 +150,9 @@ impl Client {
 
 impl World {
     pub fn client_acts(&mut self, c: usize) {
+        if self.clients[c].application.is_some() {
+            return self.application_acts(c);
+        }
         let client = &self.clients[c];
         let (is_mover, since) = (client.mover.is_some(), client.pending.front().map(|pending| pending.sent_at));
         let waited_ms = self.now - if client.is_ready { since.unwrap_or(self.now) } else { client.connected_at };
@@ -173,6 +187,10 @@ impl World {
         // Only its own server knows a local session.
         let stays = client.session != 0 && !client.is_global && self.chance(0.8);
         let node = if stays || self.chance(0.15) { self.clients[c].server } else { self.index(self.nodes.len()) };
+        self.connect_to(c, node);
+    }
+
+    fn connect_to(&mut self, c: usize, node: usize) {
         if self.nodes[node].process.is_none() || self.nodes[node].is_misconfigured {
             return;
         }
@@ -191,7 +209,7 @@ impl World {
         };
         let mut content = request.to_bytes();
         client.allows_read_only.encode(&mut content);
-        self.client_note(c, format_args!("connects to server {} by {id}", node + 1));
+        self.client_event(c, format_args!("connects to server {} by {id}", node + 1));
         self.send_frame(c, &content);
     }
 
@@ -215,14 +233,19 @@ impl World {
     }
 
     fn client_note(&self, c: usize, what: std::fmt::Arguments<'_>) {
-        if self.journal.is_verbose {
-            eprintln!("{:>6} client {c} ({:#x}) {what}", self.now, self.clients[c].session);
+        if self.journal.shows_details(self.now) {
+            self.client_event(c, what);
         }
+    }
+
+    fn client_event(&self, c: usize, what: std::fmt::Arguments<'_>) {
+        self.journal.announce(self.now, format_args!("client {c} ({:#x}) {what}", self.clients[c].session));
     }
 
     fn send_frame(&mut self, c: usize, content: &[u8]) {
         let mut frame = Vec::with_capacity(4 + content.len());
         put_bytes(&mut frame, content);
+        self.clients[c].traffic.sent_at = self.now;
         self.send_to_server(c, ToServer::Bytes(frame));
     }
 
@@ -264,7 +287,9 @@ impl World {
             let is_current = |world: &World| world.clients[c].connection == Some(id) && !world.has_failed();
             let ToClient::Bytes(bytes) = message else {
                 self.connections.remove(&id);
-                if is_current(self) {
+                if is_current(self) && self.clients[c].application.is_some() {
+                    self.lose_connection(c, Harm::ConnectionClosed, format_args!("is disconnected by the server"));
+                } else if is_current(self) {
                     self.client_note(c, format_args!("is disconnected"));
                     self.clients[c].disconnected();
                 }
@@ -273,6 +298,7 @@ impl World {
             let mut reader = Reader::unlimited(&bytes);
             while !reader.is_empty() && is_current(self) {
                 self.note_received(c);
+                self.clients[c].traffic.received_at = self.now;
                 let frame = reader.buffer().expect("whole frames").expect("a length");
                 let mode = served_in.expect("set before the first reply");
                 match self.clients[c].is_ready {

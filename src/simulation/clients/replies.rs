@@ -7,6 +7,7 @@ use super::{ADMIN, SUPER_USER};
 use crate::member::Mode;
 use crate::simulation::check::Found;
 use crate::simulation::coverage::Situation;
+use crate::simulation::mild::Harm;
 use crate::simulation::plan::Sessions;
 use crate::simulation::world::World;
 use crate::wire::jute::{Decode, Encode, Reader};
@@ -26,7 +27,7 @@ impl World {
 
     pub(super) fn receive_connect_response(&mut self, c: usize, frame: &[u8], mode: Mode) {
         let mut reader = Reader::unlimited(frame);
-        let Ok(ConnectResponse { session_id: session, .. }) = ConnectResponse::decode(&mut reader) else {
+        let Ok(ConnectResponse { session_id: session, timeout_ms, .. }) = ConnectResponse::decode(&mut reader) else {
             // Without local sessions, a read-only server answers with a reply header, as Apache ZooKeeper does.
             let error = ReplyHeader::decode(&mut Reader::unlimited(frame)).map(|header| ErrorCode(header.err));
             if error != Ok(ErrorCode::NOT_READ_ONLY) || self.plan.sessions != Sessions::Global {
@@ -35,7 +36,10 @@ impl World {
             return self.leave(c);
         };
         let is_read_only = reader.bool() == Ok(true);
-        self.client_note(c, format_args!("gets session {session:#x} from {mode:?}, read-only: {is_read_only}"));
+        self.client_event(
+            c,
+            format_args!("gets session {session:#x} of {timeout_ms} ms from {mode:?}, read-only: {is_read_only}"),
+        );
         let client = &mut self.clients[c];
         let asked = client.session;
         if session == 0 {
@@ -43,9 +47,11 @@ impl World {
                 self.history.check_refusal(asked);
             }
             client.forget_session();
+            self.suffer(c, Harm::SessionExpired, format_args!("is told that its session has expired"));
             return self.leave(c);
         }
         (client.is_ready, client.session, client.is_read_only) = (true, session, is_read_only);
+        client.timeout_ms = timeout_ms.into();
         client.is_global |= self.plan.sessions == Sessions::Global;
         // A read-only server may show transactions that are never committed, so its events cannot be checked.
         client.watches.retain(|_| !is_read_only);
@@ -73,6 +79,10 @@ impl World {
         let mut reader = Reader::unlimited(frame);
         let header = ReplyHeader::decode(&mut reader).expect("a server has encoded it");
         let (zxid, error) = (Zxid(header.zxid), ErrorCode(header.err));
+        self.check_result(c, header.xid, error);
+        if header.xid == PING_XID && std::mem::take(&mut self.clients[c].traffic.awaits_ping) {
+            self.client_note(c, format_args!("receives the reply to its ping"));
+        }
         if matches!(header.xid, PING_XID | AUTH_XID) {
             return;
         }

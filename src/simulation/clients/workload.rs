@@ -12,7 +12,7 @@ use crate::wire::proto::txn::CreateKind;
 use bytes::Bytes;
 
 /// A client sends no more while it waits for so many replies.
-const PENDING_MAX: usize = 4;
+pub(super) const PENDING_MAX: usize = 4;
 /// removeWatches of every type (`Watcher.WatcherType.Any`).
 const ANY_WATCH: i32 = 3;
 
@@ -35,7 +35,7 @@ impl World {
         }
     }
 
-    fn send_request(&mut self, c: usize) {
+    pub(super) fn send_request(&mut self, c: usize) {
         let root = self.plan.root;
         let top = if root.is_empty() { "/" } else { root };
         let (path, ephemeral) = (format!("{root}/n{}", self.index(6)), format!("{root}/e{}", self.index(6)));
@@ -90,6 +90,7 @@ impl World {
             38..42 => Write::Delete { path: ephemeral },
             42..45 => Write::SetAcl { path, acl: self.index(32) as i32 },
             45..50 => Write::Multi { set: path, data, create: format!("{root}/n{}", self.index(6)) },
+            50 | 51 if self.plan.mild.is_some() => Write::Delete { path },
             50 if self.clients[c].pending.is_empty() && self.chance(0.7) => Write::CloseSession,
             51 => Write::Undecodable,
             52..54 => {

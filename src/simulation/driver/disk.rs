@@ -8,7 +8,7 @@ use crate::disk::{SimDisk, StoreError};
 use crate::member::{Done, Input, Job, MembershipChange};
 use crate::simulation::check::{SnapshotEnd, read_backup};
 use crate::simulation::coverage::{Fault, Situation};
-use crate::simulation::plan::{INIT_MS, empty_tree};
+use crate::simulation::plan::empty_tree;
 use crate::simulation::world::World;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
@@ -114,6 +114,9 @@ impl World {
         if self.nodes[n].hangs_until > self.now {
             self.count(Fault::HungDisk);
             return self.nodes[n].hangs_until - self.now + self.range(0, 3);
+        }
+        if let Some(ms) = self.nodes[n].disk_operation_ms {
+            return self.range(ms / 2, ms);
         }
         if self.nodes[n].slow_until <= self.now {
             return self.range(0, 3);
@@ -229,7 +232,7 @@ impl World {
                 // The core may have refused the last snapshot.
                 p.disk.received = None;
                 p.disk.incoming = Some(Incoming { link, zxid, bytes: Vec::new(), progress_at: self.now });
-                return self.later(p.n, INIT_MS, 0, Task::SnapshotTimeout(self.now));
+                return self.later(p.n, self.plan.settings.times.init_ms, 0, Task::SnapshotTimeout(self.now));
             }
             _ => {}
         }
@@ -362,7 +365,12 @@ impl World {
             return self.end_of_snapshot(p);
         }
         let progress_at = incoming.progress_at;
-        self.later(p.n, progress_at + INIT_MS - self.now, 0, Task::SnapshotTimeout(progress_at));
+        self.later(
+            p.n,
+            progress_at + self.plan.settings.times.init_ms - self.now,
+            0,
+            Task::SnapshotTimeout(progress_at),
+        );
         Ok(())
     }
 

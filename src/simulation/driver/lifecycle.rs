@@ -67,6 +67,8 @@ pub struct Node {
     pub slow_until: i64,
     /// No disk operation ends before then.
     pub hangs_until: i64,
+    /// Set while its disk is steadily slow: the longest time that an operation takes.
+    pub disk_operation_ms: Option<i64>,
 }
 
 impl Node {
@@ -98,6 +100,7 @@ impl Node {
             dies_after: None,
             slow_until: 0,
             hangs_until: 0,
+            disk_operation_ms: None,
         }
     }
 

@@ -202,6 +202,7 @@ impl World {
     /// Runs a task, or postpones it if its thread cannot run. Postponed tasks run in a random order.
     pub fn run_task(&mut self, n: usize, task: Task) {
         let Some(mut p) = self.nodes[n].process.take() else { return };
+        let _span = self.journal.is_verbose.then(|| tracing::info_span!("server", id = n + 1, at = self.now).entered());
         let busy_ms = p.busy_until(&task, self) - self.now;
         let ran = if busy_ms > 0 {
             self.later(n, busy_ms, busy_ms + 3, task);

@@ -8,7 +8,7 @@ use crate::member::{Disconnect, Input, Mode, Port, Transfer};
 use crate::simulation::check::LinkView;
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::network::{LEARNER, MASTER, Message};
-use crate::simulation::plan::{INIT_MS, STREAM_PAUSE_MS};
+use crate::simulation::plan::STREAM_PAUSE_MS;
 use crate::simulation::world::{Event, World};
 use crate::wire::proto::Zxid;
 use bytes::{Bytes, BytesMut};
@@ -23,6 +23,8 @@ pub struct Dial {
     to: usize,
     port: Port,
     deadline: i64,
+    /// When the answer to its SYN arrives.
+    answered_at: i64,
 }
 
 /// A quorum connection, as its process sees it.
@@ -88,14 +90,19 @@ impl World {
     pub(super) fn dial(&mut self, p: &mut Process, link: LinkId, to: ServerId, port: Port, timeout_ms: i64) {
         let number = self.next_number();
         self.check().dials(p);
-        p.dials.push(Dial { number, link, to: to as usize - 1, port, deadline: self.now + timeout_ms });
-        self.later(p.n, 1, 8, Task::Dial(number));
+
+        let to = to as usize - 1;
+        let answered_at = self.delays.arrival(to, p.n, self.delays.arrival(p.n, to, self.now));
+        p.dials.push(Dial { number, link, to, port, deadline: self.now + timeout_ms, answered_at });
+
+        let wait_ms = (answered_at - self.now).min(timeout_ms.max(0));
+        self.later(p.n, wait_ms + 1, wait_ms + 8, Task::Dial(number));
     }
 
     pub(super) fn finish_dial(&mut self, p: &mut Process, number: u64) -> Result<(), Death> {
         let Some(at) = p.dials.iter().position(|dial| dial.number == number) else { return Ok(()) };
-        let Dial { link, to, port, deadline, .. } = p.dials[at];
-        let is_cut = self.cut.contains(&(p.n, to)) || self.cut.contains(&(to, p.n));
+        let Dial { link, to, port, deadline, answered_at, .. } = p.dials[at];
+        let is_cut = self.now < answered_at || self.cut.contains(&(p.n, to)) || self.cut.contains(&(to, p.n));
         if is_cut && self.now < deadline {
             self.later(p.n, (deadline - self.now).min(200), 0, Task::Dial(number));
             return Ok(());
@@ -251,7 +258,7 @@ impl World {
     pub(super) fn continue_transfer(&mut self, p: &mut Process, wire: u64) -> Result<(), Death> {
         let Some(link) = p.links.get_mut(&wire) else { return Ok(()) };
         if self.wires[&wire].ends[LEARNER].incoming.len() > WINDOW {
-            if self.now - link.progress_at > INIT_MS {
+            if self.now - link.progress_at > self.plan.settings.times.init_ms {
                 return self.lose_link(p, wire, Disconnect::Failed("write timeout".into()));
             }
             self.later(p.n, 5, 20, Task::Transfer(wire));

@@ -60,7 +60,11 @@ impl Injector {
     /// Schedules the first faults.
     pub fn new(world: &mut World) -> Self {
         let (count, grows) = (world.nodes.len(), world.plan.grows);
-        world.within(800, 1_300, Event::Inject(Action::Fault));
+        // The mild mode has its own injector.
+        let is_active = world.plan.mode != FaultMode::Mild;
+        if is_active {
+            world.within(800, 1_300, Event::Inject(Action::Fault));
+        }
         if !world.plan.accidents.is_empty() {
             let mut at = world.range(500, 2_000);
             if world.plan.reconfigures {
@@ -72,7 +76,9 @@ impl Injector {
         if grows {
             world.within(500, 4_000, Event::Inject(Action::Grow));
         }
-        world.at(0, Event::Inject(Action::Review));
+        if is_active {
+            world.at(0, Event::Inject(Action::Review));
+        }
         Injector {
             budget: Budget::new(count),
             turn: 0,
