@@ -27,7 +27,7 @@ impl Connection {
         !self.is_socket_full && (self.is_held_up(false) || !self.queue.is_empty())
     }
 
-    /// Keeps the session of a connection that is held up from expiring. Some libraries do not ping while they wait, and
+    /// Keeps the session of a connection that waits from expiring. Some libraries do not ping while they wait, and
     /// cannot be told from a dead client. So while the socket is read, silence is excused for one timeout only.
     fn excuse_silence(&mut self, is_read: bool, now_ms: i64) {
         if !is_read {
@@ -77,6 +77,8 @@ impl Reactor {
             let waited_ms = connection.activity.check_waiting(waits && !connection.is_disconnected, now_ms);
             if waited_ms.is_some() && connection.is_held_up(is_paused) {
                 connection.excuse_silence(connection.listens_for_pings(&self.limits), now_ms);
+            } else if waited_ms.is_some() && connection.is_delayed && !is_paused {
+                connection.excuse_silence(true, now_ms);
             }
             connection.is_delayed = waited_ms.is_some_and(|ms| ms >= timeout_ms * DELAYED_PERCENT / 100);
             if connection.is_delayed && !is_paused {
