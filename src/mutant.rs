@@ -94,10 +94,10 @@ mutants! {
     LineageIgnored = "a member does not compare its lineage with those of its peers",
     ProgressIgnored = "a member counts although a peer knows that it has acknowledged more than it has",
     IncompleteVoterCounts = "a member whose files are an incomplete copy counts like an intact one",
-    SnapshotAfterElection = "a replaced leader with uncommitted proposals gets a snapshot in place of a TRUNC",
-    LagDisconnects = "a member that is behind disconnects its clients, although their leases run",
-    ElectionRestartsTimeouts = "every early election gives a dead client's session a new timeout",
-    WritesNotPaced = "a leader proposes writes however long they queue on its links",
+    SnapshotAfterElection = "mild: a replaced leader with uncommitted proposals gets a snapshot in place of a TRUNC",
+    LagDisconnects = "mild: a member that is behind disconnects its clients, although their leases run",
+    ElectionRestartsTimeouts = "mild: every early election gives a dead client's session a new timeout",
+    ProofsBehindWrites = "mild: writes queue on the links without a limit, and all heartbeats wait behind them",
 }
 
 #[cfg(any(test, feature = "simulation"))]

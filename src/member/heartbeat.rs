@@ -16,6 +16,7 @@ use super::sessions::Revalidator;
 use super::{Member, Mode, Output, SharedTree, Step};
 use crate::consensus::extension::{ClaimantId, ExpressHeartbeat, Extension, Field, Heartbeat, SESSIONS_MAX};
 use crate::consensus::zab::{LEADER, LinkId, Packet, ServerId};
+use crate::mutant::{self, Mutant};
 use crate::reactor::CloseReason;
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::wire::jute::Encode;
@@ -194,7 +195,8 @@ impl<S: SharedTree> Step<'_, S> {
     /// As in Apache ZooKeeper, a follower may serve while it is up to `syncLimit` behind, and an observer without a limit.
     fn send_express_if_late(&mut self) {
         let Some(age_ms) = self.member.read_age_ms(self.now.ms()) else { return };
-        let is_late = age_ms > LATE_HEARTBEATS * self.member.settings.health.heartbeat_ms;
+        let is_late = age_ms > LATE_HEARTBEATS * self.member.settings.health.heartbeat_ms
+            && !mutant::is(Mutant::ProofsBehindWrites);
         let may_serve = age_ms < self.member.settings.times.sync_ms || self.member.mode() == Mode::Observing;
 
         let Some(learning) = self.member.role.learning().filter(|_| is_late && may_serve) else { return };

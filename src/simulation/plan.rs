@@ -364,6 +364,8 @@ fn draw_settings(random: &mut StdRng, config: &Config) -> Settings {
     let mut settings = Settings::new(config, one_of(random, [1, 2, 3]), Provider::default());
     (settings.health.heartbeat_ms, settings.health.unit_ms) = (50, 300);
     settings.health.leader_timeout_ms = one_of(random, [300, 300, 300, 5_000]);
+    // The checks of these modes assume that every session has the timeout of the plan.
+    settings.session_timeout_max_ms = 0;
     settings.read_only_after_ms = settings.read_only_after_ms.map(|_| one_of(random, [100, 400]));
     settings.observer_reconnect_delay_ms = one_of(random, [0, 100]);
     settings.observer_election_delay_ms = one_of(random, [0, 200]);

@@ -4,7 +4,7 @@
 use super::coverage::Situation;
 use super::driver::Process;
 use super::phases::Run;
-use crate::member::Mode;
+use crate::member::{Cause, Mode};
 
 /// The time in which earlier faults wear off.
 const QUIET_MS: i64 = 3_500;
@@ -86,6 +86,13 @@ impl Run {
         for _ in 0..4 {
             self.world.nodes.iter_mut().for_each(|node| node.hangs_until = self.world.now + 400);
             self.run_for(410);
+        }
+
+        let blames_disk =
+            |p: &&Process| p.member.health(self.world.time_of(p)).sick.iter().any(|it| it.cause == Cause::Disk);
+        let blaming = self.processes().find(blames_disk).map(|p| p.n);
+        if let Some(n) = blaming {
+            self.world.fail(n, "SICK-2: blames one disk, although all have stalled");
         }
     }
 }

@@ -70,7 +70,7 @@ impl Window {
 
     /// Whether one more write may be proposed, however large.
     pub fn is_open(&self, now_ms: i64) -> bool {
-        let has_room = self.in_flight_bytes() < self.limit_bytes || mutant::is(Mutant::WritesNotPaced);
+        let has_room = self.in_flight_bytes() < self.limit_bytes || mutant::is(Mutant::ProofsBehindWrites);
         has_room && !self.awaits_quorum() && !self.has_paused(now_ms)
     }
 

@@ -25,6 +25,7 @@ use super::network::{Ballot, LEARNER};
 use super::world::{Event, World};
 use crate::config::Ensemble;
 use crate::consensus::extension::Extension;
+use crate::consensus::extension::Field;
 use crate::consensus::membership::Membership;
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::disk::SimDisk;
@@ -190,7 +191,7 @@ impl World {
         WALL_START_MS + self.now + self.nodes[n].wall_offset_ms
     }
 
-    fn time_of(&self, p: &Process) -> Now {
+    pub fn time_of(&self, p: &Process) -> Now {
         p.stall.now(self.clock(p.n) * 1_000, self.wall_clock(p.n))
     }
 
@@ -268,8 +269,11 @@ impl World {
         let n = p.n;
         self.has_power(n)?;
         let mut outputs = std::mem::take(&mut p.outputs);
-        let is_from_leader =
-            matches!(&input, Input::Packets { link, .. } if p.links.get(link).is_some_and(|it| it.side == LEARNER));
+        let is_from_leader = match &input {
+            Input::Packets { link, .. } => p.links.get(link).is_some_and(|it| it.side == LEARNER),
+            Input::Vote { extension: Some(it), .. } => it.0.iter().any(|field| matches!(field, Field::Express(_))),
+            _ => false,
+        };
         let (was_paused, pause_changes) = (p.shared.is_paused(), p.shared.pause_changes.get());
         if (is_from_leader || p.is_leader || !p.commits()) && !was_paused {
             p.leader_read_ms = self.clock(n);

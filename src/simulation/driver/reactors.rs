@@ -96,6 +96,8 @@ pub struct ReactorThread {
     stale_handshakes: Vec<Number>,
     is_woken: bool,
     will_submit: bool,
+    /// Set while a sweep is scheduled.
+    sweeps_at: Option<i64>,
     pub paused_until: i64,
 }
 
@@ -111,6 +113,7 @@ impl ReactorThread {
             stale_handshakes: Vec::new(),
             is_woken: false,
             will_submit: false,
+            sweeps_at: None,
             paused_until: 0,
         }
     }
@@ -196,7 +199,7 @@ impl World {
             self.check().tree_is_whole(p);
         }
         let (now_ms, mailbox, mut sent) = (self.clock(p.n), p.shared.mailbox(id), Vec::new());
-        let ReactorThread { reactor, turn, connections, stale_handshakes, is_woken, .. } =
+        let ReactorThread { reactor, turn, connections, stale_handshakes, is_woken, sweeps_at, .. } =
             &mut p.reactors[usize::from(id)];
         if mailbox.has(|item| matches!(item, Item::SessionOpened { number, .. } if stale_handshakes.contains(number))) {
             self.fail(p.n, "ORDER-2: a handshake survives its server's change of role");
@@ -210,6 +213,16 @@ impl World {
         reactor.set_sharers(p.status.outstanding_divisor);
         reactor.set_pause_changes(p.shared.pause_changes.get(), turn);
         reactor.run(&p.shared.tree.borrow(), mailbox.deliveries.take(), input, p.member.outstanding(), now_ms, turn);
+        if sweeps_at.take_if(|at| *at <= self.now).is_some() {
+            reactor.enforce_limits(0, now_ms, turn);
+            reactor.silent(p.stall.read_until(now_ms), &mut turn.close);
+        }
+        // Only the clients of the mild mode depend on the periodic sweep.
+        if self.plan.mild.is_some() && sweeps_at.is_none() {
+            let interval_ms = i64::from(self.plan.session_timeout_ms) / 16;
+            *sweeps_at = Some(self.now + interval_ms);
+            self.later(p.n, interval_ms, 0, Task::Turn(id));
+        }
         mailbox.is_watching.set(!reactor.watches().is_empty());
         turn.flush.sort_unstable();
         for number in turn.flush.drain(..) {

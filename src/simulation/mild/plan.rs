@@ -66,6 +66,7 @@ pub fn draw(random: &mut StdRng) -> Plan {
         tick_time_ms,
         sync_limit_ticks,
         init_limit_ticks: 10,
+        max_session_timeout_ms: 20 * tick_time_ms,
         standalone_enabled: false,
         extended_types_enabled: true,
         container_check_interval_ms: 2_000,
