@@ -59,9 +59,13 @@ step_clippy() {
 step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --features internal-docs --no-deps --lib; }
 step_lint() { scripts/version --check && scripts/lint && python3 -B compat-tests/lib/runner_test.py; }
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast; }
-step_seeds() { scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mutants --quick; }
+step_seeds() {
+    scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mode mild --seeds 200 --threads "$(nproc)" &&
+        scripts/simulate --mutants --quick
+}
 step_simulation() {
     scripts/simulate --model --seeds "${SIMULATION_SEEDS:-50000}" --from "${SIMULATION_FROM:-0}" --threads "$(nproc)" &&
+        scripts/simulate --mode mild --model --seeds 10000 --from "${SIMULATION_FROM:-0}" --threads "$(nproc)" &&
         scripts/simulate --mutants --threads "$(nproc)"
 }
 step_fuzz() { scripts/fuzz; }

@@ -108,7 +108,7 @@ impl Lease {
     }
 
     fn is_silent(&self, now: Now) -> bool {
-        now.silence_ms(self.touch.last_ms()) >= self.timeout_ms * 2 / 3
+        Touch::has_missed_ping(now.silence_ms(self.touch.last_ms()), self.timeout_ms)
     }
 }
 
@@ -145,7 +145,9 @@ impl Leases {
         self.prolonged_ms = None;
         self.waiting.clear();
         self.releases.clear();
-        self.leases.values_mut().for_each(|lease| lease.state = State::Unclaimed);
+        for lease in self.leases.values_mut().filter(|lease| lease.state != State::Silent || terms == Terms::Reported) {
+            lease.state = State::Unclaimed;
+        }
         self.uncovered = self.leases.keys().copied().collect();
     }
 

@@ -70,9 +70,11 @@ impl<S: SharedTree> Step<'_, S> {
         let member = &mut *self.member;
         let Some(leading) = member.role.leading().filter(|_| member.is_in_epoch()) else { return };
 
-        let mut silences = Vec::from_iter(member.engine.sessions.unconnected().map(|(id, touched_ms)| {
-            let renewed_ms = leading.claims.renewed_ms(id).max(member.succession.renewed_ms(id, self.now.ms()));
-            (id, leading.rounds.confirmed_ms() - touched_ms.max(renewed_ms.unwrap_or(i64::MIN)))
+        let confirmed_ms = leading.rounds.confirmed_ms();
+        let mut silences = Vec::from_iter(member.engine.sessions.unused(confirmed_ms).map(|(id, touched_ms)| {
+            let renewed_ms =
+                leading.claims.renewed_ms(id).max(member.succession.renewed_ms(id, member.epoch(), self.now.ms()));
+            (id, confirmed_ms - touched_ms.max(renewed_ms.unwrap_or(i64::MIN)))
         }));
         // This leaves out the sessions that learners keep alive.
         silences.retain(|(_, silence_ms)| *silence_ms > member.settings.health.heartbeat_ms);
@@ -112,10 +114,12 @@ impl<S: SharedTree> Step<'_, S> {
         let is_full = |batch: &Batch| batch.len() >= batch_max || batch.bytes() >= BATCH_BYTES_MAX;
         let (mut batch, mut expired) = (Batch::new(std::iter::empty(), self.now.us), Vec::new());
         let now_ms = self.now.ms();
+        let epoch = self.member.epoch();
         let times = shared.read_timed(|tree| {
             while !is_full(&batch)
                 && let Leading { phase: Phase::Serving(cleanup), claims, .. } = self.member.role.as_leader()
-                && let renewed_ms = (|id| claims.renewed_ms(id).max(self.member.succession.renewed_ms(id, now_ms)))
+                && let renewed_ms =
+                    (|id| claims.renewed_ms(id).max(self.member.succession.renewed_ms(id, epoch, now_ms)))
                 && let Some((session, has_timed_out)) =
                     cleanup.sessions.next(&mut self.member.engine.sessions, renewed_ms)
             {

@@ -43,10 +43,10 @@ impl Succession {
         }
     }
 
-    /// The time from which the timeout of a session counts at the earliest.
-    pub fn renewed_ms(&self, session: SessionId, now_ms: i64) -> Option<i64> {
-        let relevant =
-            self.deposed.values().filter(|it| it.rejoined_ms.is_none() || !self.continued.contains(&session));
+    /// The time from which the timeout of a session counts at the earliest, for the leader of `epoch`.
+    pub fn renewed_ms(&self, session: SessionId, epoch: i64, now_ms: i64) -> Option<i64> {
+        let earlier = self.deposed.values().filter(|it| it.epoch < epoch);
+        let relevant = earlier.filter(|it| it.rejoined_ms.is_none() || !self.continued.contains(&session));
         relevant.map(|it| it.limit_ms.min(it.rejoined_ms.unwrap_or(now_ms))).max()
     }
 

@@ -44,6 +44,11 @@ impl Touch {
         self.last_ms.load(Ordering::Relaxed)
     }
 
+    /// Every client library pings within two thirds of the session timeout.
+    pub(crate) fn has_missed_ping(silence_ms: i64, timeout_ms: i64) -> bool {
+        silence_ms >= timeout_ms * 2 / 3
+    }
+
     pub(crate) fn lease_until(&self, until_ms: i64) {
         self.leased_until_ms.store(until_ms, Ordering::Relaxed);
     }
@@ -67,6 +72,8 @@ struct Session {
     timeout_ms: i32,
     /// The timeout with which the session was created.
     first_timeout_ms: i32,
+    /// The timeout counts from this time if the last touch is earlier. An election sets it for held connections.
+    restarted_ms: i64,
     due_ms: i64,
     /// The session's current or last connection.
     connection: Option<ConnectionKey>,
@@ -79,6 +86,16 @@ struct Session {
     touch: Arc<Touch>,
     /// The last touch time that [`SessionTable::heard`] has reported.
     reported_ms: Option<i64>,
+}
+
+impl Session {
+    fn counts_from_ms(&self) -> i64 {
+        self.touch.last_ms().max(self.restarted_ms)
+    }
+
+    fn is_silent(&self, now_ms: i64) -> bool {
+        Touch::has_missed_ping(now_ms - self.touch.last_ms(), self.timeout_ms.into())
+    }
 }
 
 /// A session that has a connection on this server.
@@ -172,6 +189,7 @@ impl SessionTable {
         let session = Session {
             timeout_ms,
             first_timeout_ms: timeout_ms,
+            restarted_ms: i64::MIN,
             due_ms,
             connection: None,
             is_connected: false,
@@ -206,21 +224,24 @@ impl SessionTable {
         self.has_left(id, member).then(|| self.sessions[&id].timeout_ms)
     }
 
-    /// The sessions without a connection to this server, each with its last touch, in no order.
-    pub(crate) fn unconnected(&self) -> impl Iterator<Item = (SessionId, i64)> {
-        self.sessions.iter().filter(|(_, it)| !it.is_connected).map(|(id, it)| (*id, it.touch.last_ms()))
+    /// The sessions that have no live client on this server, each with the start of its timeout, in no order.
+    pub(crate) fn unused(&self, now_ms: i64) -> impl Iterator<Item = (SessionId, i64)> {
+        let unused = self.sessions.iter().filter(move |(_, it)| !it.is_connected || it.is_silent(now_ms));
+        unused.map(|(id, it)| (*id, it.counts_from_ms()))
     }
 
-    /// Lets a timeout count from `earlier_ms`, if the session has shown no sign of life since it was `tracked_ms`.
-    /// Returns whether that is so.
-    pub(crate) fn backdate(&mut self, id: SessionId, tracked_ms: i64, earlier_ms: i64) -> bool {
-        let is_unused = |it: &&Session| it.connection.is_none() && it.owner.is_none() && !it.touch.is_closing();
-        let Some(session) = self.sessions.get(&id).filter(is_unused).filter(|it| it.touch.last_ms() == tracked_ms)
-        else {
+    /// Lets a timeout that an election has restarted at `restarted_ms` count from `earlier_ms`, unless the session has
+    /// shown a sign of life since. Returns whether it does.
+    pub(crate) fn backdate(&mut self, id: SessionId, restarted_ms: i64, earlier_ms: i64) -> bool {
+        let Some(session) = self.sessions.get_mut(&id) else { return false };
+        if session.owner.is_some() || session.touch.is_closing() || session.counts_from_ms() != restarted_ms {
             return false;
-        };
+        }
 
-        session.touch.touch(earlier_ms);
+        session.restarted_ms = earlier_ms;
+        if session.connection.is_none() {
+            session.touch.touch(earlier_ms);
+        }
         self.renew(id);
         true
     }
@@ -339,9 +360,10 @@ impl SessionTable {
             let table = if self.sessions.contains_key(&id) { Some(&mut *self) } else { others.as_deref_mut() };
             let Some(table) = table else { continue };
             table.track(id, session.timeout_ms, now_ms);
-            session.touch.touch(now_ms);
+            // The new leader gets a touch of every client that may be alive.
+            let reported_ms = session.is_silent(now_ms).then(|| session.touch.last_ms());
             let due_ms = table.sessions[&id].due_ms;
-            table.sessions.insert(id, Session { due_ms, owner: None, reported_ms: None, ..session });
+            table.sessions.insert(id, Session { due_ms, restarted_ms: now_ms, owner: None, reported_ms, ..session });
             table.recently_connected.insert(id);
             table.renew(id);
         }
@@ -487,9 +509,7 @@ impl SessionTable {
     /// The expiry time and id of each session that is not closing, in no order.
     pub(crate) fn expiries(&self) -> impl Iterator<Item = (i64, SessionId)> {
         let open = self.sessions.iter().filter(|(_, session)| !session.touch.is_closing());
-        open.map(|(id, session)| {
-            (self.due_after(session.touch.last_ms.load(Ordering::Relaxed), session.timeout_ms), *id)
-        })
+        open.map(|(id, session)| (self.due_after(session.counts_from_ms(), session.timeout_ms), *id))
     }
 
     /// The number of sessions.
@@ -510,7 +530,7 @@ impl SessionTable {
     fn renew(&mut self, id: SessionId) {
         let session = &self.sessions[&id];
         let before = session.due_ms;
-        let due_ms = self.due_after(session.touch.last_ms.load(Ordering::Relaxed), session.timeout_ms);
+        let due_ms = self.due_after(session.counts_from_ms(), session.timeout_ms);
         self.leave_bucket(id, before);
         self.due.entry(due_ms).or_default().insert(id);
         self.sessions.get_mut(&id).expect("just read").due_ms = due_ms;
