@@ -19,7 +19,7 @@ pub(super) fn with_a_node_of(size: usize) -> (World, Client) {
     world.create(a, 1, "/a", 0);
     world.set(a, 2, "/a", &vec![7; size]);
     world.settle();
-    world.replies(a);
+    world.take(a);
     (world, a)
 }
 
@@ -185,7 +185,7 @@ fn bounded_reads_that_queue_behind_writes_are_counted() {
 #[test]
 fn bounded_events_for_a_crowd_that_does_not_read_close_the_crowd() {
     let (mut world, a) = with_a_node_of(0);
-    world.reactors[0].share_limits(1, Some(4 * POOL_BYTES as u64));
+    world.reactors[0].share_limits(2, Some(8 * POOL_BYTES as u64));
     let (path, good, stalled) = (format!("/{}", "x".repeat(10_000)), world.connect(0), crowd(&mut world, 200));
     world.create(a, 3, &path, 0);
     for client in stalled.iter().chain([&good]) {

@@ -89,8 +89,10 @@ fn a_burst_of_events_does_not_close_watchers_whose_sockets_are_full() {
     }
 
     world.create(writer, 3, &path, 0);
-    (0..20).for_each(|_| world.set(writer, 4, &path, b""));
-    world.settle();
+    for _ in 0..20 {
+        world.set(writer, 4, &path, b"");
+        world.settle();
+    }
     assert!(world.closed.is_empty() && read(&mut world, watchers[0], usize::MAX) > 200_000);
 }
 
