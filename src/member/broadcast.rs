@@ -10,7 +10,6 @@ use crate::consensus::extension::{self, Field};
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, ServerId, kind};
 use crate::disk::EpochFile;
 use crate::wire::jute::Reader;
-use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 
@@ -107,12 +106,7 @@ impl<S: SharedTree> Step<'_, S> {
             leading.contacts_ms.extend(voter.map(|id| (id, self.now.ms())));
 
             if leading.leader.serving_links().any(|serving| serving == link) {
-                // A session must not expire while its client waits to resume it.
-                for session in packets.iter().filter_map(revalidated_session) {
-                    self.member.engine.sessions.touch_no_earlier(session, self.now.ms());
-                }
-                let offer = |packet| leading.admission.offer_forwarded(link, packet, self.now.ms());
-                packets = packets.into_iter().filter_map(offer).collect();
+                packets = leading.admission.offer_forwarded(link, packets, self.now.ms());
             }
         }
         self.packets_from_learner(link, packets);
@@ -161,12 +155,6 @@ impl<S: SharedTree> Step<'_, S> {
                     learning.learner.receive_of(link, packet, quorum.membership.active().version, now_ms, &mut out);
                 }
                 _ => {}
-            }
-            if let Some(zab::Output::Touched(data)) = out.first_mut().filter(|_| self.member.is_in_epoch())
-                && !data.is_empty()
-            {
-                let reporter = if self.member.role.leading().is_some() { self.owner_of(link) } else { link };
-                self.sessions_touched(&std::mem::take(data), Some(reporter));
             }
             if !out.is_empty() {
                 self.perform(std::mem::take(&mut out));
@@ -382,7 +370,7 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Revalidate { link, data, sure } if leads => self.revalidate(link, &data, sure),
             zab::Output::Revalidate { link, data, .. } => self.relay_revalidation(link, data),
             zab::Output::Refuse { client, expired } => self.refuse_session(client, expired),
-            zab::Output::Touched(data) => self.sessions_touched(&data, None),
+            zab::Output::Touched(data) => self.sessions_touched(&data),
             zab::Output::SyncOf(link) => self.member.role.as_learner().forwarding.sync_relayed(link),
             zab::Output::Outrun { link, member, accepted } => self.voter_has_later_epoch(link, member, accepted),
             zab::Output::Pong(zxid) => self.report_sessions(zxid),
@@ -409,10 +397,6 @@ impl<S: SharedTree> Step<'_, S> {
         self.emit(Output::Append { zxid, record: record.clone(), since_us: self.now.us });
         self.member.pending.push(Pending::proposal(zxid, record));
     }
-}
-
-fn revalidated_session(packet: &Packet) -> Option<SessionId> {
-    Reader::unlimited(packet.data.as_deref().filter(|_| packet.kind == kind::REVALIDATE)?).long().ok()
 }
 
 /// Whether `packet` acknowledges a transaction, and `next` a later one of the same epoch.

@@ -227,8 +227,7 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     /// A learner reports the sessions that it has touched. An observer master passes them on with its next PING reply.
-    /// The `reporter` cannot change the timeout of a session that has moved on, and whose lease relies on it.
-    pub(super) fn sessions_touched(&mut self, data: &[u8], reporter: Option<u64>) {
+    pub(super) fn sessions_touched(&mut self, data: &[u8]) {
         let member = &mut *self.member;
         // An observer serves a session once it is committed. A follower with a slow disk applies it later.
         let pending = member.role.learning().map(|_| member.pending.iter()).into_iter().flatten();
@@ -237,9 +236,6 @@ impl<S: SharedTree> Step<'_, S> {
         for pair in data.chunks_exact(12) {
             let mut reader = Reader::unlimited(pair);
             let (Ok(session), Ok(timeout_ms)) = (reader.long(), reader.int()) else { continue };
-            let negotiated_ms = reporter.and_then(|it| member.engine.sessions.timeout_elsewhere_ms(session, it));
-            let timeout_ms = negotiated_ms.unwrap_or(timeout_ms);
-
             // BOUNDED: nothing is kept of unknown sessions.
             let is_known =
                 member.engine.sessions.touch(session, timeout_ms, self.now.ms()) || created.contains(&session);

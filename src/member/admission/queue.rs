@@ -3,7 +3,6 @@
 
 use super::Window;
 use crate::consensus::zab::{LinkId, Packet, kind};
-use crate::member::forward::ForwardedRequest;
 use crate::member::propose::RECORD_OVERHEAD;
 use crate::reactor::{Submission, Wanted};
 use crate::state::engine::ConnectionKey;
@@ -36,6 +35,11 @@ fn own_bytes(submission: &Submission) -> usize {
 fn forwarded_bytes(packet: &Packet) -> usize {
     let is_write = packet.requested_op().is_some_and(|op| op != OpCode::SYNC);
     packet.data.as_ref().filter(|_| is_write).map_or(0, |data| data.len() + RECORD_OVERHEAD)
+}
+
+/// The data of REQUEST and REVALIDATE begins with the session id.
+fn session_of(packet: &Packet) -> Option<SessionId> {
+    packet.data.as_deref()?.first_chunk().copied().map(SessionId::from_be_bytes)
 }
 
 /// Requests whose wait has ended.
@@ -102,15 +106,39 @@ impl Admission {
         None
     }
 
-    /// Returns the packet of a learner, unless it must wait. ACKs, pings and heartbeats never do.
-    pub fn offer_forwarded(&mut self, link: LinkId, packet: Packet, now_ms: i64) -> Option<Packet> {
-        let is_ordered = matches!(packet.kind, kind::REQUEST | kind::REVALIDATE);
-        if !is_ordered || self.try_admit(Source::Learner(link), forwarded_bytes(&packet), now_ms) {
-            return Some(packet);
+    /// Returns the packets of a learner that need not wait. Only requests ever do.
+    pub fn offer_forwarded(&mut self, link: LinkId, packets: Vec<Packet>, now_ms: i64) -> Vec<Packet> {
+        let mut admitted = Vec::with_capacity(packets.len());
+        for packet in packets {
+            match packet.kind {
+                kind::REQUEST if !self.try_admit(Source::Learner(link), forwarded_bytes(&packet), now_ms) => {
+                    self.push(Source::Learner(link), Request::Forwarded(link, packet));
+                    continue;
+                }
+                kind::REVALIDATE => self.take_earlier(link, session_of(&packet), &mut admitted),
+                _ => {}
+            }
+            admitted.push(packet);
         }
+        admitted
+    }
 
-        self.push(Source::Learner(link), Request::Forwarded(link, packet));
-        None
+    /// Takes a learner's requests up to the last one of a session that resumes. The session must find its writes proposed
+    /// (ORDER-2), and must not wait: its client would go on to another member, and lose the session to this one later.
+    fn take_earlier(&mut self, link: LinkId, session: Option<SessionId>, admitted: &mut Vec<Packet>) {
+        let Some(queue) = self.queues.get_mut(&Source::Learner(link)) else { return };
+        let is_its = |request: &Request| matches!(request, Request::Forwarded(_, it) if session_of(it) == session);
+        let Some(last) = queue.iter().rposition(is_its) else { return };
+
+        for request in queue.drain(..=last) {
+            if let Request::Forwarded(_, packet) = request {
+                self.window.add(forwarded_bytes(&packet));
+                admitted.push(packet);
+            }
+        }
+        if queue.is_empty() {
+            self.forget(link);
+        }
     }
 
     /// Takes requests in turns, for as long as the window meets the condition.
@@ -160,7 +188,7 @@ impl Admission {
     pub fn new_sessions(&self, link: LinkId) -> impl Iterator<Item = SessionId> {
         self.queues.get(&Source::Learner(link)).into_iter().flatten().filter_map(|request| match request {
             Request::Forwarded(_, packet) if packet.requested_op() == Some(OpCode::CREATE_SESSION) => {
-                Some(ForwardedRequest::decode(packet.data.as_deref()?).session)
+                session_of(packet)
             }
             _ => None,
         })

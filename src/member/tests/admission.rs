@@ -27,17 +27,15 @@ fn a_bystanders_write_does_not_wait_for_a_whole_flood() {
 }
 
 #[test]
-fn order_2_a_learners_sync_and_revalidation_wait_behind_its_writes_and_its_claim_is_kept() {
+fn order_2_a_learners_revalidation_follows_its_writes_without_waiting_and_its_claim_is_kept() {
     let (mut world, _) = flooded_leader();
     world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 0, OpCode::CREATE_SESSION, &TIMEOUT_MS));
     world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 1, OpCode::SYNC, &Raw(vec![0; 4])));
-    world.peer_sends(2, kind::REVALIDATE, Zxid(-1), &touch(SESSION));
     world.peer_extends(2, vec![Field::Claims(vec![SESSION, 99])]);
     assert_eq!(world.member.role.as_leader().leader.pending_syncs(), 0);
 
-    let ping = world.sent[&2].iter().rfind(|packet| packet.kind == kind::PING).unwrap().zxid;
     assert!(world.peer_reads_fields(2).contains(&Field::Refusals(vec![99])));
-    world.peer_sends(2, kind::PING, ping, &[]);
+    world.peer_sends(2, kind::REVALIDATE, Zxid(-1), &touch(SESSION));
     assert_eq!(world.peer_reads(2, kind::REVALIDATE).unwrap().data.unwrap().last(), Some(&1));
     assert_eq!(world.member.role.as_leader().leader.pending_syncs(), 1);
 }

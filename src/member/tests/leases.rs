@@ -328,3 +328,18 @@ fn an_early_election_neither_hastens_nor_restarts_session_timeouts() {
     assert_eq!(expiry_ms(true, silences(0)), 7_000, "the timeout counts from the return");
     assert_eq!(expiry_ms(false, silences(1)), 6_000, "an ordinary election restarts it");
 }
+
+#[test]
+fn lease_1_a_late_touch_with_a_shorter_timeout_does_not_shorten_a_claim() {
+    let mut world = World::sole_leader();
+    world.join(4, kind::OBSERVERINFO);
+    world.peer_sends(4, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 0, OpCode::CREATE_SESSION, &TIMEOUT_MS));
+    world.peer_extends(4, vec![Field::Claims(vec![SESSION])]);
+    world.peer_sends(4, kind::PING, z(0), &[SESSION.to_bytes(), 1_000i32.to_bytes()].concat());
+
+    for (ms, lives) in [(4_900, true), (1_200, false)] {
+        world.advance(ms);
+        world.fsync();
+        assert_eq!(world.tree().sessions().contains_key(&SESSION), lives);
+    }
+}

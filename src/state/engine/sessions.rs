@@ -208,20 +208,17 @@ impl SessionTable {
         self.sessions.values().for_each(|session| session.touch.touch(now_ms));
     }
 
-    /// Lets the timeout of a session count from this time, unless it was touched later.
+    /// Lets the timeout of a session count from this time, unless it was touched later. A lease may rely on the first
+    /// timeout, although a late packet of another member has set a shorter one.
     pub(crate) fn touch_no_earlier(&self, id: SessionId, at_ms: i64) {
         if let Some(session) = self.sessions.get(&id) {
-            session.touch.last_ms.fetch_max(at_ms, Ordering::Relaxed);
+            let shortened_ms = (i64::from(session.first_timeout_ms) - i64::from(session.timeout_ms)).max(0);
+            session.touch.last_ms.fetch_max(at_ms + shortened_ms, Ordering::Relaxed);
         }
     }
 
     pub(crate) fn first_timeout_ms(&self, id: SessionId) -> Option<i32> {
         self.sessions.get(&id).map(|session| session.first_timeout_ms)
-    }
-
-    /// The timeout of a session whose client is known to be connected to a member other than `member`.
-    pub(crate) fn timeout_elsewhere_ms(&self, id: SessionId, member: u64) -> Option<i32> {
-        self.has_left(id, member).then(|| self.sessions[&id].timeout_ms)
     }
 
     /// The sessions that have no live client on this server, each with the start of its timeout, in no order.
