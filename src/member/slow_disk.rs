@@ -51,7 +51,7 @@ pub(super) struct DiskLag {
     trailed_ms: i64,
     is_slow: bool,
     is_sick: bool,
-    /// The longest write of the last heartbeat interval that had any.
+    /// The longest write of the last heartbeat interval that had any. It fades while nothing is written.
     write_ms: i64,
 }
 
@@ -79,7 +79,7 @@ impl DiskLag {
         let ((log_ms, has_logged), (commit_ms, _)) = (self.log.take(now_ms), self.commit.take(now_ms));
         self.commit_wait_ms = commit_ms.max(self.commit_wait_ms - times.heartbeat_ms / 2);
         self.is_slow = log_ms > times.unit_ms / 20 || self.is_slow && !has_logged;
-        self.write_ms = if has_logged { log_ms } else { self.write_ms.max(log_ms) };
+        self.write_ms = if has_logged { log_ms } else { log_ms.max(self.write_ms - self.write_ms / 100 - 1) };
 
         let is_slower = |leaders_ms: i64| log_ms > TRAILING_FACTOR * self.commit_wait_ms.max(leaders_ms);
         let is_slower = leaders_wait_ms.is_some_and(is_slower) || mutant::is(Mutant::DiskJudgedAlone);

@@ -718,9 +718,8 @@ impl Leader {
             self.ping(now_ms, Link::gets_proposals, out);
             self.retry_checks(now_ms, out);
         }
-        // A stalled log ends the role once writes wait for it: too many unlogged transactions are in memory, or a
-        // reconfiguration must be logged here. The other members can continue without this server.
-        let delays_writes = !self.links.is_empty() && (!self.history.may_apply_ahead() || self.next.is_some());
+        // The other members can continue without this server.
+        let delays_writes = !self.links.is_empty() && self.needs_own_log();
         if let Some(logged) = self.history.stuck(now_ms, self.times.sync_ms).filter(|_| delays_writes) {
             self.end(format!("the transaction log is stalled: nothing after {logged} was fsynced within syncLimit; check the disk, or whether this process was paused"), out);
             return;

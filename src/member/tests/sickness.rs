@@ -258,3 +258,15 @@ fn reports_go_to_observers_with_the_extension_and_to_no_member_without_it() {
     let gets_report = |id| world.has_output(|output| matches!(output, Output::SendVote { to, .. } if *to == id));
     assert_eq!([1, 4, 5].map(gets_report), [false, true, false]);
 }
+
+#[test]
+fn a_leader_with_a_hung_disk_steps_down_after_sync_limit_if_its_followers_are_no_quorum() {
+    let mut world = World::leader();
+    world.begin_handshake(0, 0, 0);
+    world.acknowledge(2);
+    while world.status.mode == Mode::Leading && world.now_ms < 9_000 {
+        world.answer_pings(2);
+        world.advance(100);
+    }
+    assert!((5_000..6_000).contains(&world.now_ms), "{}", world.now_ms);
+}

@@ -97,6 +97,13 @@ impl Leader {
         }
     }
 
+    /// Whether writes wait for this server's log: too much is unlogged, a reconfiguration is proposed, or the followers
+    /// alone are no quorum.
+    pub(super) fn needs_own_log(&self) -> bool {
+        let follows = |member| self.voting_followers().any(|(_, id)| id == member);
+        !self.history.may_apply_ahead() || self.next.is_some() || !self.active.voters.is_quorum(follows)
+    }
+
     /// See `History::set_applies_ahead`.
     pub(crate) fn apply_ahead(&mut self, is_allowed: bool, out: &mut Vec<Output>) {
         self.history.set_applies_ahead(is_allowed);
