@@ -9,7 +9,7 @@ pub(super) use succession::Succession;
 pub(super) use sweep::{LocalExpiry, SessionExpiry};
 
 use super::propose::Batch;
-use super::role::{Leading, Phase};
+use super::role::{Leading, Phase, Role};
 use super::{SharedTree, Step};
 use crate::consensus::extension::{Extension, Field, SESSIONS_MAX};
 use crate::consensus::zab::LEADER;
@@ -40,7 +40,10 @@ impl<S: SharedTree> Step<'_, S> {
         if mode.serves() {
             self.member.local_expiry.tick(now);
         }
-        if let Some(cleanup) = self.member.role.cleanup() {
+        // After a pause the pass begins too, and then waits for a quorum.
+        if let Role::Leading(leading) = &mut self.member.role
+            && let Phase::Serving(cleanup) = &mut leading.phase
+        {
             cleanup.sessions.tick(now);
         }
     }

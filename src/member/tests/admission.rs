@@ -67,3 +67,18 @@ fn a_leader_that_was_replaced_in_a_pause_logs_nothing_and_keeps_its_writes_and_h
     world.settle();
     assert_eq!((world.results(writer), world.raw(newcomer).len()), (vec![(1, ErrorCode::OK)], 40));
 }
+
+#[test]
+fn a_pause_across_every_tick_does_not_stop_expiry() {
+    let mut world = World::leader();
+    world.connect_with_quorum();
+    for tick in 1..=6 {
+        world.now_ms = tick * TIMES.tick_ms;
+        world.advance(0);
+        assert!(proposed(&world).is_empty());
+
+        world.answer_pings(2);
+        world.advance(100);
+    }
+    assert_eq!(proposed(&world), [0]);
+}
