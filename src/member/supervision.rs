@@ -24,8 +24,8 @@ impl<S: SharedTree> Step<'_, S> {
             self.report_to_learners();
         } else {
             self.watch_disk();
-            self.send_heartbeat();
             self.watch_leader();
+            self.send_heartbeat();
         }
         self.watch_health();
 
@@ -120,14 +120,19 @@ impl<S: SharedTree> Step<'_, S> {
         }
 
         let Some(Extension(fields)) = report else { return false };
-        for field in fields {
-            match field {
-                Field::Deposed(leadership) if is_voter => self.leader_deposed(*leadership, from),
-                Field::Express(heartbeat) => self.express_received(from, *heartbeat),
-                _ => {}
+        for field in fields.iter().filter(|_| is_voter) {
+            if let Field::Deposed(leadership) = field {
+                self.leader_deposed(*leadership, from);
             }
         }
         self.watch_leader();
+
+        // An express heartbeat is the last report of its step, because a later one would replace it in the queue.
+        for field in fields {
+            if let Field::Express(heartbeat) = field {
+                self.express_received(from, *heartbeat);
+            }
+        }
         true
     }
 
