@@ -14,7 +14,7 @@ Address = tuple[str, int]
 NO_NODE, NODE_EXISTS, SESSION_EXPIRED = -101, -110, -112
 EVENT_XID, PING_XID = -1, -2
 EPHEMERAL = 1
-READ_BYTES = 16384
+READ_BYTES = 32768
 
 
 class Op(IntEnum):

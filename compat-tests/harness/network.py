@@ -113,6 +113,7 @@ class Network:
             "link set lo up",
             # Results must not depend on the default congestion control of the machine.
             f"route replace {self.host(0)}/24 dev peers congctl cubic",
+            f"route replace {clients} dev clients congctl cubic",
         ], "-netns", name)
 
         self._loop.add_reader(device, self._receive, member)

@@ -1,0 +1,216 @@
+"""Runs the same plans on Oxkeeper and on Apache ZooKeeper, and reports where Oxkeeper does more harm. Needs root.
+
+A plan fails if two of three runs on Oxkeeper show a harm that neither run on Java shows, and that is not a listed trade.
+"""
+
+import argparse
+import asyncio
+import os
+import random
+import shlex
+import signal
+import sys
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from harness import network, programs
+
+from . import judge
+from .draw import draw
+from .outcome import Harm, Outcome
+from .plan import KINDS, Plan
+from .results import Results, TrialError
+from .trades import TRADES, trade_for
+
+
+@dataclass
+class Comparison:
+    plan: Plan
+    java: list[Outcome]
+    ours: list[Outcome] = field(default_factory=list)
+
+    @property
+    def worse(self) -> dict[str, list[Harm]]:
+        return judge.repeated(self.plan, self.ours, self.java)
+
+    @property
+    def unrepeated(self) -> set[str]:
+        return {harm.kind for run in self.ours for harm in judge.untraded(self.plan, run, self.java)} - self.worse.keys()
+
+    @property
+    def trades(self) -> set[str]:
+        first = self.ours[0]
+        return {trade.text for harm in judge.excess(first, self.java) if (trade := trade_for(self.plan, first, harm))}
+
+
+async def compare(results: Results, plan: Plan) -> Comparison:
+    comparison = Comparison(plan, [await results.java(plan, 1)])
+    if results.oxkeeper:
+        for run in (1, 2, 3):
+            comparison.ours.append(await results.ours(plan, run))
+            if comparison.worse and len(comparison.java) == 1:
+                comparison.java.append(await results.java(plan, 2))
+            if comparison.worse or not comparison.unrepeated:
+                break
+    return comparison
+
+
+async def shrink(results: Results, plan: Plan, harms: list[Harm]) -> Plan:
+    """Returns a smaller plan with the same kind of harm. It tries all reductions at once, and then one at a time."""
+    subjects = {harm.subject for harm in harms}
+    victims = [client for client in plan.clients if client.name in subjects][:3]
+    writers = {client.member: client for client in plan.clients if client.activity == "write"}
+    few = tuple(dict.fromkeys([*victims, *writers.values()])) or plan.clients[:1]
+
+    reductions: list[Callable[[Plan], Plan]] = [
+        lambda plan: replace(plan, clients=few, troubles=plan.troubles[:1], round_trip_ms=0, java_members=()),
+        lambda plan: replace(plan, clients=few),
+        lambda plan: replace(plan, troubles=plan.troubles[:1]),
+        lambda plan: replace(plan, round_trip_ms=0, java_members=()),
+    ]
+    kind = harms[0].kind
+    for reduce in reductions:
+        if (smaller := reduce(plan)) == plan:
+            continue
+        try:
+            ours = await results.ours(smaller, 1)
+            if judge.victims(ours, kind):
+                remaining = judge.untraded(smaller, ours, [await results.java(smaller, 1)])
+                plan = smaller if any(harm.kind == kind for harm in remaining) else plan
+        except TrialError:
+            break
+    return plan
+
+
+def verdict(title: str, comparison: Comparison) -> str:
+    if not comparison.ours:
+        return f"RAN {title}"
+
+    lines = [f"{'FAIL' if comparison.worse else 'PASS'} {title}"]
+    for kind, harms in comparison.worse.items():
+        lines.append(f"{kind}: {len({harm.subject for harm in harms})} worse than on Java, such as {harms[0]}")
+    lines += [f"trade: {text}" for text in sorted(comparison.trades)]
+    lines += [f"not repeated: {kind}" for kind in sorted(comparison.unrepeated)]
+    return "\n    ".join(lines)
+
+
+def print_totals(comparisons: list[Comparison]) -> None:
+    """Counts the first run of each plan, because only bad runs are repeated."""
+    servers = {"Oxkeeper": [run for each in comparisons for run in each.ours[:1]], "Java": [each.java[0] for each in comparisons]}
+    columns: dict[str, Counter[str]] = {}
+    for server, outcomes in servers.items():
+        for outcome in outcomes:
+            column = columns.setdefault(server, Counter())
+            column.update({"plans": 1, "clients": outcome.clients, "acknowledged writes": outcome.writes})
+            column.update({scale.text: len(judge.victims(outcome, kind)) for kind, scale in judge.SCALES.items()})
+            column.update({"elections": outcome.elections, "CPU seconds, with the test's own": round(outcome.cpu_s)})
+
+    print(f"\n| Total | {' | '.join(columns)} |\n|---|{'--:|' * len(columns)}")
+    for row in columns["Java"]:
+        print(f"| {row} | {' | '.join(f'{column[row]:,}' for column in columns.values())} |")
+
+    if "Oxkeeper" in columns:
+        print("\n| Trade | Plans |\n|---|--:|")
+        for trade in TRADES:
+            print(f"| {trade.text} | {sum(trade.text in each.trades for each in comparisons)} |")
+
+
+async def campaign(options: argparse.Namespace, plans: dict[str, Plan]) -> int:
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, lambda: sys.exit(143))
+    results = Results(options.results, None if options.java_only else options.oxkeeper)
+    await results.prepare()
+    jobs = asyncio.Semaphore(options.jobs)
+    comparisons = []
+
+    async def check(name: str, plan: Plan) -> None:
+        title = f"{name} ({', '.join(trouble.kind for trouble in plan.troubles)}; {results.plan_file(plan).parent.name})"
+        async with jobs:
+            try:
+                comparison = await compare(results, plan)
+            except TrialError as error:
+                print(f"FAIL {title} has no result: {error}", flush=True)
+                return
+        comparisons.append(comparison)
+        print(verdict(title, comparison), flush=True)
+
+        if comparison.worse and not options.no_shrink:
+            kind, harms = next(iter(comparison.worse.items()))
+            async with jobs:
+                small = await shrink(results, plan, harms)
+            command = f"scripts/campaign calm --oxkeeper {options.oxkeeper} --plan {results.plan_file(small)}"
+            print(f"\n# This plan shows '{kind}' of {name}:\n# {command}\n{small}", flush=True)
+
+    await asyncio.gather(*(check(name, plan) for name, plan in plans.items()))
+    if comparisons:
+        print_totals(comparisons)
+
+    passed = sum(not each.worse for each in comparisons)
+    print(f"\n{passed} passed, {len(plans) - passed} failed, 0 skipped")
+    return int(passed < len(plans))
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
+
+
+def argument_parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        "scripts/campaign calm",
+        description=__doc__,
+        epilog="troubles of a plan:\n" + "".join(f"  {kind:14}{text}\n" for kind, text in KINDS.items()),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    server = next(iter(shlex.split(os.environ.get("SERVER_CMD", ""))), None)
+    parser.add_argument("--oxkeeper", type=programs.executable, default=server, metavar="BINARY", help="default: that of SERVER_CMD")
+    parser.add_argument("--seed", type=int, help="the seed of the first plan (default: random)")
+    parser.add_argument("--plans", type=positive, help="the number of plans (13, one for each main trouble)")
+    parser.add_argument("--plan", type=Path, action="append", default=[], metavar="FILE", help="run this plan instead; repeatable")
+    parser.add_argument("--jobs", type=positive, default=4 * (os.cpu_count() or 1), help="runs at the same time (four for each core)")
+    parser.add_argument("--results", type=Path, metavar="DIRECTORY", help="reuse and add outcomes here (default: a new one in target/calm)")
+    parser.add_argument("--java-only", action="store_true", help="make only Java's first run of each plan, for a later campaign")
+    parser.add_argument("--no-shrink", action="store_true", help="do not look for a smaller plan after a failure")
+    parser.add_argument("--print", action="store_true", help="print the plans, and run nothing")
+    return parser
+
+
+def main() -> int:
+    parser = argument_parser()
+    options = parser.parse_args()
+    if options.plan and (options.seed is not None or options.plans):
+        parser.error("--plan excludes --seed and --plans")
+
+    plans: dict[str, Plan] = {}
+    for path in options.plan:
+        try:
+            plan = Plan.parse(path.read_text())
+        except (OSError, TypeError, ValueError) as error:
+            parser.error(f"{path}: {error}")
+        if plan not in plans.values():
+            plans[str(path)] = plan
+    if not plans:
+        first = random.randrange(10**9) if options.seed is None else options.seed
+        plans = {f"seed {seed}": draw(seed) for seed in range(first, first + (options.plans or 13))}
+
+    if options.print:
+        print("\n".join(f"# {name}\n{plan}" for name, plan in plans.items()))
+        return 0
+    if not options.oxkeeper and not options.java_only:
+        parser.error("name the program with --oxkeeper or SERVER_CMD")
+    if reason := network.obstacle():
+        print(f"SKIP calm: {reason}\n0 passed, 0 failed, {len(plans)} skipped")
+        return 0
+
+    options.results = options.results or programs.ROOT / "target/calm" / os.urandom(4).hex()
+    print(f"{len(plans)} plans from {next(iter(plans))}, with results in {options.results}", flush=True)
+    try:
+        return asyncio.run(campaign(options, plans))
+    except KeyboardInterrupt:
+        return 130
+
+
+if __name__ == "__main__":
+    sys.exit(main())

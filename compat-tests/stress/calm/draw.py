@@ -1,0 +1,84 @@
+"""Draws a plan from a seed. Consecutive seeds take the main troubles in turn, so a short campaign has them all."""
+
+from dataclasses import replace
+from random import Random
+
+from harness.session import LIBRARIES
+
+from .plan import Client, Plan, Trouble
+
+TIMEOUTS_S = [(10,), (10,), (10, 18), (10, 30), (18, 30), (6, 18), (4, 10, 30)]
+
+
+def draw(seed: int) -> Plan:
+    random = Random(seed)
+    voters = random.choice([3, 3, 3, 3, 5])
+    observers = random.choice([0, 0, 1])
+    members = tuple(range(1, voters + observers + 1))
+    round_trip_ms = random.choice([0, 0, 0, 10, 80, 200])
+    java_members = (random.choice(members),) if random.random() < 0.15 else ()
+
+    choices = main_troubles(random, voters, members)
+    troubles = [choices[seed % len(choices)]]
+    if random.random() < 0.35:
+        troubles.append(side_trouble(random, troubles[0], members))
+
+    return Plan(voters, tuple(troubles), clients(random, voters, members), observers, round_trip_ms, java_members)
+
+
+def main_troubles(random: Random, voters: int, members: tuple[int, ...]) -> list[Trouble]:
+    """Only short pauses follow the leader. Other trouble names its members, so that it hits the same clients on both servers."""
+    def between(low: float, high: float) -> float:
+        return round(random.uniform(low, high), 2)
+
+    at_s = between(1.5, 3)
+    leader = (voters,)
+    learner = (members[-1] if len(members) > voters else random.randrange(1, voters),)
+    one = random.choice([leader, (random.choice(members),)])
+    majority = tuple(sorted(random.sample(members[:voters], voters // 2 + 1)))
+
+    return [
+        Trouble("pause", at_s, between(1.2, 3), times=2, every_s=between(7, 10)),
+        Trouble(random.choice(["stall", "stall", "cut"]), at_s, between(0.8, 1.6), members, times=5, every_s=between(4, 5)),
+        Trouble("behind", at_s, between(22, 28), learner, between(3, 5.5)),
+        Trouble("backlog", at_s, between(14, 20), one, between(1.5, 4)),
+        Trouble("pause", at_s, between(1.2, 2), times=5, every_s=between(5, 7)),
+        Trouble("slow-readers", at_s, between(6, 12), one, random.randint(60, 100)),
+        Trouble("hung-disk", at_s, between(6, 9), members),
+        Trouble("slow-disk", at_s, between(8, 15), random.choice([leader, one, members]), between(0.1, 0.6)),
+        Trouble("lag", at_s, between(10, 16), random.choice([learner, one]), between(0.2, 2)),
+        Trouble(random.choice(["pause", "stall"]), at_s, between(2, 8), random.choice([one, majority, members])),
+        Trouble(random.choice(["pause", "pause", "hung-disk"]), at_s, between(12, 22), one),
+        Trouble(random.choice(["kill", "stop"]), at_s, between(2, 10), random.choice([leader, one, majority])),
+        Trouble(random.choice(["cut", "mute", "stall"]), at_s, between(8, 20), one),
+    ]
+
+
+def side_trouble(random: Random, main: Trouble, members: tuple[int, ...]) -> Trouble:
+    """A mild trouble of another kind, during the main one."""
+    one = (random.choice(members),)
+    choices = [
+        Trouble("pause", 0, round(random.uniform(0.2, 0.7), 2), one, times=3, every_s=1.7),
+        Trouble("stall", 0, round(random.uniform(0.3, 1), 2), one),
+        Trouble("lag", 0, 4, one, 0.1),
+        Trouble("burst", 0, 1, one, random.randint(100, 500)),
+    ]
+    if "disk" not in main.kind:
+        choices.append(Trouble("slow-disk", 0, 4, one, 0.15))
+
+    chosen = random.choice([trouble for trouble in choices if trouble.kind != main.kind])
+    return replace(chosen, at_s=round(random.uniform(main.at_s, main.end_s), 2))
+
+
+def clients(random: Random, voters: int, members: tuple[int, ...]) -> tuple[Client, ...]:
+    """Each member has a client of each library, and each library has each activity on some member."""
+    timeouts_s = random.choice(TIMEOUTS_S)
+    libraries = random.sample(list(LIBRARIES), len(LIBRARIES))
+
+    drawn = [Client(random.choice(members), "java", "dead", random.choice([6, 8, 10]))]
+    for member in members:
+        for index, library in enumerate(libraries):
+            activity = ("write", "read", "idle")[(member + index) % 3]
+            pinned = random.random() < (0.7 if member > voters else 0.15)
+            drawn.append(Client(member, library, activity, random.choice(timeouts_s), pinned))
+    return tuple(drawn)

@@ -1,0 +1,123 @@
+"""A plan: the members, their clients and the trouble. Its text form is TOML."""
+
+import json
+import tomllib
+from dataclasses import dataclass, fields
+from typing import Any
+
+from harness.session import LIBRARIES
+
+# Each client holds a lock. A dead one crashes when the plan begins.
+ACTIVITIES = ("write", "read", "idle", "dead")
+KINDS = {
+    "pause": "SIGSTOP",
+    "kill": "SIGKILL, and a start at the end",
+    "stop": "SIGTERM, and a start at the end",
+    "stall": "the members' links hold their packets",
+    "cut": "the members' links lose their packets",
+    "mute": "the packets from the members are lost",
+    "lag": "the members' links take AMOUNT seconds each way",
+    "slow-disk": "each fsync takes AMOUNT seconds",
+    "hung-disk": "no fsync returns",
+    "behind": "the members receive 1 Mbit/s, and writes keep them AMOUNT seconds behind",
+    "backlog": "each member sends 1 Mbit/s, and a client of the first queues AMOUNT seconds of writes",
+    "burst": "a client of the first member sends AMOUNT small writes at once",
+    "slow-readers": "AMOUNT clients of the first member each read a reply of 900 KB in the given time",
+}
+
+
+def require(condition: object, message: str) -> None:
+    if not condition:
+        raise ValueError(message)
+
+
+@dataclass(frozen=True)
+class Client:
+    member: int
+    library: str
+    activity: str
+    timeout_s: int
+    # It knows no other member.
+    pinned: bool = False
+
+    def __post_init__(self) -> None:
+        require(self.library in LIBRARIES, f"the library {self.library} is none of {', '.join(LIBRARIES)}")
+        require(self.activity in ACTIVITIES, f"the activity {self.activity} is none of {', '.join(ACTIVITIES)}")
+        require(self.timeout_s > 0, "timeout_s must be positive")
+
+    @property
+    def name(self) -> str:
+        return f"{self.library}-{self.activity}-{self.timeout_s}s@{self.member}" + ("-pinned" if self.pinned else "")
+
+
+@dataclass(frozen=True)
+class Trouble:
+    kind: str
+    at_s: float
+    seconds: float
+    # By default, the member that leads at the time.
+    members: tuple[int, ...] = ()
+    amount: float = 0
+    times: int = 1
+    every_s: float = 0
+
+    def __post_init__(self) -> None:
+        require(self.kind in KINDS, f"the trouble {self.kind} is none of {', '.join(KINDS)}")
+        require(self.at_s >= 0 and self.seconds > 0 and self.times > 0, f"{self.kind} needs positive times")
+        require(self.times == 1 or self.every_s > self.seconds, f"the repetitions of {self.kind} overlap")
+        require((self.amount > 0) == ("AMOUNT" in KINDS[self.kind]), f"wrong amount for {self.kind}: {KINDS[self.kind]}")
+
+    @property
+    def end_s(self) -> float:
+        return self.at_s + (self.times - 1) * self.every_s + self.seconds
+
+
+@dataclass(frozen=True)
+class Plan:
+    """Members are numbered from 1, voters first. The last voter leads at the beginning."""
+
+    voters: int
+    troubles: tuple[Trouble, ...]
+    clients: tuple[Client, ...]
+    observers: int = 0
+    round_trip_ms: int = 0
+    # These run Java also in Oxkeeper's ensemble.
+    java_members: tuple[int, ...] = ()
+
+    def __post_init__(self) -> None:
+        named = {*self.java_members, *(client.member for client in self.clients), *(n for each in self.troubles for n in each.members)}
+        require(self.voters >= 2 and self.troubles and self.clients, "a plan needs two voters, a trouble and a client")
+        require(self.observers >= 0 and self.round_trip_ms >= 0, "observers and round_trip_ms must not be negative")
+        require(named <= set(self.members), f"the members are 1 to {len(self.members)}")
+        require(len(set(self.clients)) == len(self.clients), "two clients are the same")
+
+    @property
+    def members(self) -> range:
+        return range(1, self.voters + self.observers + 1)
+
+    def __str__(self) -> str:
+        return "\n".join(assignments(self)) + "\n"
+
+    @staticmethod
+    def parse(text: str) -> "Plan":
+        """Raises `ValueError`, or `TypeError` for a wrong key."""
+        def frozen(table: dict[str, Any]) -> dict[str, Any]:
+            return {key: tuple(value) if isinstance(value, list) else value for key, value in table.items()}
+
+        table = frozen(tomllib.loads(text))
+        table["troubles"] = tuple(Trouble(**frozen(row)) for row in table.get("troubles", ()))
+        table["clients"] = tuple(Client(**row) for row in table.get("clients", ()))
+        return Plan(**table)
+
+
+def assignments(record: Plan | Client | Trouble) -> list[str]:
+    """Returns the fields that differ from their defaults, in TOML."""
+    lines = []
+    for field in fields(record):
+        value = getattr(record, field.name)
+        if field.name in ("troubles", "clients"):
+            rows = "".join(f"  {{ {', '.join(assignments(row))} }},\n" for row in value)
+            lines.append(f"{field.name} = [\n{rows}]")
+        elif value != field.default:
+            lines.append(f"{field.name} = {json.dumps(value)}")
+    return lines

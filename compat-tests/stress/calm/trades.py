@@ -1,0 +1,100 @@
+"""The harms that Oxkeeper may cause where Java does not. The predicates use the injected trouble, never a server's own account."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from harness.ensemble import SYNC_LIMIT_S
+
+from .outcome import Harm, Injection, Outcome
+from .plan import Plan
+
+LEASE_WAIT_SHARE, LEASE_CLOSE_SHARE = 0.3, 0.6
+# A confirmation is up to one heartbeat old when a trouble begins, and the next takes another heartbeat.
+HEARTBEATS_S = 0.4
+# The detection of a silent leader, and its replacement.
+ELECTION_S = 1.5
+# The delay of a client's next attempt to connect.
+RECONNECT_S = 3
+# The rivals look at the locks only from time to time.
+POLLING_S = 1
+SILENCES = ("pause", "stall", "cut", "mute")
+
+
+def unconfirmed_s(plan: Plan, injection: Injection, member: int) -> float:
+    """By how much one trouble can age the member's last confirmation. Disks and load on the leader excuse nothing."""
+    hits_member = member in injection.members
+    hits_leader = injection.leader in injection.members
+    hits_quorum = 2 * sum(n <= plan.voters for n in injection.members) >= plan.voters
+
+    if injection.kind == "behind":
+        return injection.amount if hits_member else 0
+    if injection.kind == "lag":
+        # One round trip to the leader, and one from the leader to its quorum.
+        round_trips = (member != injection.leader and (hits_member or hits_leader)) + (hits_leader or hits_quorum)
+        return 2 * injection.amount * round_trips
+    if injection.kind not in (*SILENCES, "kill", "stop"):
+        return 0
+
+    # TCP doubles the time between retransmissions.
+    silence_s = injection.seconds * (2 if injection.kind in ("cut", "mute") else 1)
+    if hits_member or hits_quorum:
+        return silence_s
+    if hits_leader:
+        # With Java members there is no early election. A new leader needs about eight round trips.
+        return silence_s if plan.java_members else min(silence_s, ELECTION_S) + 8 * plan.round_trip_ms / 1000
+    return 0
+
+
+def lapses(plan: Plan, outcome: Outcome, harm: Harm, share: float) -> Iterator[tuple[float, float]]:
+    """The periods in which the last confirmation of the client's member could get older than this share of its timeout."""
+    if harm.member in plan.java_members:
+        return
+
+    usual_s = HEARTBEATS_S + 4 * plan.round_trip_ms / 1000
+    periods = []
+    for each in outcome.injections:
+        if age_s := unconfirmed_s(plan, each, harm.member):
+            seconds = age_s + (each.seconds if each.kind in ("behind", "lag") else 0)
+            periods.append((each.at_s, each.at_s + seconds + usual_s, age_s))
+
+    for begin_s, end_s, _ in periods:
+        age_s = sum(age for begin, end, age in periods if begin < end_s and begin_s < end)
+        if usual_s + age_s > share * harm.timeout_s:
+            yield begin_s - HEARTBEATS_S, end_s
+
+
+def lease_closes(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    return any(begin <= harm.at_s <= end for begin, end in lapses(plan, outcome, harm, LEASE_CLOSE_SHARE))
+
+
+def lease_delays(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    periods = lapses(plan, outcome, harm, LEASE_WAIT_SHARE)
+    return any(begin <= harm.at_s and harm.at_s + harm.seconds <= end + RECONNECT_S for begin, end in periods)
+
+
+def early_election_keeps_lock(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    """Three timeouts count from the client's death, and syncLimit plus the timeout from the leader's first silence."""
+    silences = [each.at_s for each in outcome.injections if each.kind in (*SILENCES, "lag") and each.leader in each.members]
+    if not outcome.elections or not silences:
+        return False
+
+    free_at_s = max(harm.at_s + 3 * harm.timeout_s, min(silences) + SYNC_LIMIT_S + harm.timeout_s)
+    return harm.at_s + harm.seconds <= free_at_s + POLLING_S
+
+
+@dataclass(frozen=True)
+class Trade:
+    kind: str
+    text: str
+    applies: Callable[[Plan, Outcome, Harm], bool]
+
+
+TRADES = [
+    Trade("dead-lock", "a dead client's lock stays longer after an early election", early_election_keeps_lock),
+    Trade("closed", "a connection closes because its lease ran out", lease_closes),
+    Trade("wait", "replies wait for a lease", lease_delays),
+]
+
+
+def trade_for(plan: Plan, outcome: Outcome, harm: Harm) -> Trade | None:
+    return next((trade for trade in TRADES if trade.kind == harm.kind and trade.applies(plan, outcome, harm)), None)

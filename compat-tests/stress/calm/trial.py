@@ -1,0 +1,204 @@
+"""Runs one plan on one server, in a sandbox: trial.py PLAN DIRECTORY CLASS_ARCHIVE [OXKEEPER]. Prints the outcome as JSON."""
+
+import asyncio
+import itertools
+import json
+import os
+import sys
+from collections import deque
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from dataclasses import asdict, replace
+from pathlib import Path
+from time import monotonic
+
+from harness import faults, programs, sandbox
+from harness.connection import Connection, Op, ZkError
+from harness.ensemble import SYNC_LIMIT_S, Ensemble
+from harness.network import Network
+from harness.session import Library, Session
+
+from .actor import INTERVAL_S, Actor
+from .injector import Injector
+from .outcome import ENSEMBLE, Harm, Outcome
+from .plan import Plan
+
+# The clients go on for this long after the last trouble.
+AFTERMATH_S = 6
+# Then all members and clients must work again within this time.
+RECOVERY_S = 45
+PREPARATION_S = 60
+# If the test's own timers are later than this, once or on average, the machine adds trouble of its own. The run is then void.
+LATE_MAX_S, MEAN_LATE_MAX_S = 0.5, 0.05
+# The JVMs take most of a campaign's CPU time. Their log alone would be a fifth of each start.
+JVM_FLAGS = (
+    "-Xmx512m",
+    "-Xmn48m",
+    "-XX:CompileThresholdScaling=5",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
+    "-Dslf4j.provider=org.slf4j.helpers.NOP_FallbackServiceProvider",
+)
+RIVAL = Library(handshake_timeout=0.2, round_delay_s=0.5)
+
+
+class OverloadError(Exception):
+    pass
+
+
+class Trial:
+    def __init__(self, plan: Plan, ensemble: Ensemble, network: Network) -> None:
+        self.plan = plan
+        self.ensemble = ensemble
+        self.network = network
+        self.injectors = [Injector(ensemble, network, trouble) for trouble in plan.troubles]
+        self.actors: list[Actor] = []
+        # One on each member looks at the locks.
+        self.rivals = {n: Session([member.address], 40, RIVAL) for n, member in ensemble.members.items()}
+        self.freed_at: dict[str, float] = {}
+        self.began = 0.0
+        self.late_s = 0.0
+
+    async def run(self) -> Outcome:
+        await asyncio.wait_for(self._prepare(), PREPARATION_S)
+        epoch = self._epoch()
+        self.began = monotonic()
+        for actor in self.actors:
+            actor.begin()
+
+        with faults.delayed(self.network, self.network.links, self.plan.round_trip_ms / 2000):
+            async with asyncio.TaskGroup() as group:
+                jobs = [self._watch_clock(), *map(self._watch_locks, self.rivals.values()), *(actor.work() for actor in self.actors)]
+                tasks = [group.create_task(job) for job in jobs]
+
+                await asyncio.gather(*(injector.run(self.began) for injector in self.injectors))
+                await asyncio.sleep(AFTERMATH_S)
+                await self._await_dead_locks()
+                harms = await self._check_recovery()
+
+                for task in tasks:
+                    task.cancel()
+
+        harms += self._outage()
+        for actor in self.actors:
+            harms += actor.harms(self.began, self.freed_at.get(actor.name))
+
+        injections = [injection for injector in self.injectors for injection in injector.injections]
+        writes = sum(len(actor.written) for actor in self.actors)
+        return Outcome(harms, injections, self._epoch() - epoch, len(self.actors), writes, self.late_s)
+
+    async def _prepare(self) -> None:
+        with closing(await Connection.open(self.ensemble.members[self.plan.voters].address)) as admin:
+            await admin.create("/locks")
+            await admin.create("/writes")
+            for injector in self.injectors:
+                await injector.prepare(admin)
+                self.actors += injector.actors
+            await asyncio.gather(*(actor.lock() for actor in self.actors))
+            await admin.call(Op.CLOSE_SESSION)
+
+        actors = [Actor(self.ensemble, client) for client in self.plan.clients]
+        await asyncio.gather(*(actor.lock() for actor in actors))
+        self.actors += actors
+
+        # After its own write, each rival sees all locks.
+        await asyncio.gather(*(rival.set("/locks", b"") for rival in self.rivals.values()))
+        if await self.ensemble.leader() != self.plan.voters:
+            raise ConnectionError("the leader has changed before the plan began")
+
+    def _epoch(self) -> int:
+        return max(connection.state.zxid for rival in self.rivals.values() for connection in rival.connections) >> 32
+
+    async def _watch_clock(self) -> None:
+        recent = deque([0.0] * 40, maxlen=40)
+        while True:
+            due = monotonic() + 0.2
+            await asyncio.sleep(0.2)
+            recent.append(monotonic() - due)
+            self.late_s = max(self.late_s, recent[-1])
+
+            mean_s = sum(recent) / len(recent)
+            if self.late_s > LATE_MAX_S or mean_s > MEAN_LATE_MAX_S:
+                raise OverloadError(f"the machine delays the test by up to {self.late_s:.2f} s, {mean_s:.2f} s on average; use fewer --jobs")
+
+    async def _watch_locks(self, rival: Session) -> None:
+        names = {actor.name for actor in self.actors}
+        while True:
+            with suppress(ConnectionError, ZkError):
+                for name in names.difference(await rival.children("/locks")):
+                    self.freed_at.setdefault(name, monotonic())
+            await asyncio.sleep(INTERVAL_S)
+
+    async def _await_dead_locks(self) -> None:
+        """Waits for longer than any trade allows."""
+        last_s = max(trouble.end_s for trouble in self.plan.troubles)
+        for client in self.plan.clients:
+            deadline = self.began + max(3 * client.timeout_s, last_s + SYNC_LIMIT_S + client.timeout_s) + AFTERMATH_S
+            while client.activity == "dead" and client.name not in self.freed_at and monotonic() < deadline:
+                await asyncio.sleep(INTERVAL_S)
+
+    async def _check_recovery(self) -> list[Harm]:
+        """Every client must be served again, and every member must have every acknowledged write."""
+        at_s = monotonic() - self.began
+        written = {name for actor in self.actors for name in actor.written}
+        harms = []
+
+        async def check(n: int) -> None:
+            while True:
+                with suppress(ConnectionError, ZkError):
+                    await self.rivals[n].set("/writes", b"")
+                    if lost := written.difference(await self.rivals[n].children("/writes")):
+                        harms.append(Harm("lost-write", ENSEMBLE, at_s, member=n, detail=f"{len(lost)} writes, such as {min(lost)}"))
+                    return
+                await asyncio.sleep(INTERVAL_S)
+
+        checks = {asyncio.create_task(check(n)): f"member {n}" for n in self.rivals}
+        for actor in self.actors:
+            if actor.client.activity != "dead":
+                checks[asyncio.create_task(actor.finish(actor.session.sync))] = actor.name
+
+        done, stuck = await asyncio.wait(checks, timeout=RECOVERY_S)
+        await asyncio.gather(*done)
+        for task in stuck:
+            task.cancel()
+            harms.append(Harm("unrecovered", checks[task], at_s))
+        return harms
+
+    def _outage(self) -> Iterator[Harm]:
+        """The longest time in which no client had a write acknowledged."""
+        if any(client.activity == "write" for client in self.plan.clients):
+            times = sorted(at for actor in self.actors for at in actor.written.values())
+            seconds, at = max((end - at, at) for at, end in itertools.pairwise([self.began, *times, monotonic()]))
+            yield Harm("outage", ENSEMBLE, at - self.began, seconds)
+
+
+async def run(plan: Plan, directory: Path, class_archive: str, oxkeeper: str = "") -> Outcome:
+    def program(n: int) -> programs.Program:
+        if oxkeeper and n not in plan.java_members:
+            return programs.oxkeeper(oxkeeper)
+        return programs.java(*JVM_FLAGS, f"-XX:SharedArchiveFile={class_archive}")
+
+    # Only the plan may slow a disk, and not the runs beside this one.
+    sandbox.mount_memory(directory / "data")
+    network = Network(plan.members)
+
+    async with Ensemble(
+        directory,
+        {n: program(n) for n in plan.members},
+        observers=plan.members[plan.voters:],
+        settings={"preAllocSize": 1024},
+        network=network,
+        slow_disks=any("disk" in trouble.kind for trouble in plan.troubles),
+    ) as ensemble:
+        outcome = await Trial(plan, ensemble, network).run()
+    return replace(outcome, cpu_s=sum(os.times()[:4]))
+
+
+if __name__ == "__main__":
+    sandbox.enter()
+    try:
+        result = asyncio.run(run(Plan.parse(Path(sys.argv[1]).read_text()), Path(sys.argv[2]), *sys.argv[3:]))
+    except ExceptionGroup as group:
+        # The campaign reports the last line of the traceback.
+        raise group.exceptions[0] from None
+    print(json.dumps(asdict(result)))
