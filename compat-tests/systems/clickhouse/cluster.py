@@ -7,67 +7,10 @@ import signal
 import subprocess
 import sys
 import time
-import urllib.error
-import urllib.parse
-import urllib.request
+
+from replica import Replica, eventually
 
 FOLDER, PROGRAM, FIRST, ZOOKEEPERS = sys.argv[1], sys.argv[2], int(sys.argv[3]), sys.argv[4].split(",")
-USERS = """<yandex><profiles><default/></profiles><quotas><default/></quotas>
-<users><default><password/><networks><ip>::/0</ip></networks><profile>default</profile><quota>default</quota></default></users></yandex>"""
-
-
-def port(number, which):
-    return FIRST + 3 * number + ("http", "tcp", "interserver").index(which)
-
-
-class Replica:
-    """One ClickHouse server; all of them are one shard of the cluster `all`."""
-
-    def __init__(self, number):
-        self.number, self.folder = number, f"{FOLDER}/r{number}"
-        os.makedirs(self.folder)
-        nodes = "".join("<node index='{}'><host>{}</host><port>{}</port></node>".format(i + 1, *z.rsplit(":", 1)) for i, z in enumerate(ZOOKEEPERS))
-        members = "".join(f"<replica><host>127.0.0.1</host><port>{port(n, 'tcp')}</port></replica>" for n in (0, 1))
-        with open(f"{self.folder}/config.xml", "w") as out:
-            out.write(f"""<yandex>
-<logger><level>trace</level><console>1</console></logger><users_config>users.xml</users_config><timezone>UTC</timezone>
-<path>{self.folder}/data/</path><tmp_path>{self.folder}/tmp/</tmp_path><format_schema_path>{self.folder}/formats/</format_schema_path>
-<listen_host>127.0.0.1</listen_host><interserver_http_host>127.0.0.1</interserver_http_host><mark_cache_size>10000000</mark_cache_size>
-<http_port>{port(number, "http")}</http_port><tcp_port>{port(number, "tcp")}</tcp_port><interserver_http_port>{port(number, "interserver")}</interserver_http_port>
-<zookeeper>{nodes}<session_timeout_ms>4000</session_timeout_ms><operation_timeout_ms>4000</operation_timeout_ms></zookeeper>
-<remote_servers><all><shard><internal_replication>true</internal_replication>{members}</shard></all></remote_servers>
-<distributed_ddl><path>/clickhouse/ddl</path></distributed_ddl><macros><replica>r{number}</replica></macros></yandex>""")
-        with open(f"{self.folder}/users.xml", "w") as out:
-            out.write(USERS)
-        self.process = None
-
-    def start(self):
-        with open(f"{self.folder}/log", "a") as log:
-            self.process = subprocess.Popen([PROGRAM, f"--config-file={self.folder}/config.xml"], cwd=self.folder, stdout=log, stderr=log)
-        eventually(lambda: self("SELECT 1"), "1")
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-
-    def __call__(self, query, **settings):
-        """The answer, tabs between columns; an error of ClickHouse's is the answer too."""
-        url = f"http://127.0.0.1:{port(self.number, 'http')}/?{urllib.parse.urlencode(settings)}"
-        try:
-            return urllib.request.urlopen(url, query.encode(), timeout=60).read().decode().rstrip("\n")
-        except urllib.error.HTTPError as error:
-            return error.read().decode().strip()
-        except OSError as error:
-            return f"no answer: {error}"
-
-
-def eventually(ask, wanted, seconds=45):
-    end = time.time() + seconds
-    while (got := ask()) != wanted:
-        if time.time() > end:
-            raise AssertionError(f"{got!r} instead of {wanted!r}")
-        time.sleep(0.1)
 
 
 def equal(got, wanted):
@@ -162,7 +105,7 @@ def drop():
 
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit("over its time"))  # so that the servers end too
-replicas = [Replica(0), Replica(1)]
+replicas = [Replica(number, FOLDER, PROGRAM, FIRST, ZOOKEEPERS) for number in (0, 1)]
 try:
     for step in (start, ddl, rows, alters, crash, restart, expiry, drop):
         begun = time.time()
