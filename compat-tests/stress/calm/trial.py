@@ -110,6 +110,10 @@ class Trial:
         return max(connection.state.zxid for rival in self.rivals.values() for connection in rival.connections) >> 32
 
     async def _watch_clock(self) -> None:
+        # Slow readers keep this process busy, which says less about the machine.
+        has_readers = any(trouble.kind == "slow-readers" for trouble in self.plan.troubles)
+        mean_max_s = MEAN_LATE_MAX_S * (2 if has_readers else 1)
+
         recent = deque([0.0] * 40, maxlen=40)
         while True:
             due = monotonic() + 0.2
@@ -118,7 +122,7 @@ class Trial:
             self.late_s = max(self.late_s, recent[-1])
 
             mean_s = sum(recent) / len(recent)
-            if self.late_s > LATE_MAX_S or mean_s > MEAN_LATE_MAX_S:
+            if self.late_s > LATE_MAX_S or mean_s > mean_max_s:
                 raise OverloadError(f"the machine delays the test by up to {self.late_s:.2f} s, {mean_s:.2f} s on average; use fewer --jobs")
 
     async def _watch_locks(self, rival: Session) -> None:
