@@ -66,6 +66,8 @@ install_required() {
         ensemble | ensemble-long | for-java) need_java zookeeper-3.8 zookeeper-3.10 && need_openssl ;;
         metrics) need_java zookeeper-prometheus ;;
         curator) need_java curator ;;
+        pauses) need_java curator kafka ;;
+        calm) need_java && need_ip && { has cc || packages build-essential; } ;;
         chdb) need_java && need_venv ;;
         kazoo) need_java && need_kazoo ;;
         test-server) need_java junit && need_kazoo ;;

@@ -72,6 +72,7 @@ SLOW = [
         "tls-matrix", "package", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems", "active-directory",
         "ensemble-long", "operations-java", "clients", "differential-long", "campaigns", "faults", "partial-failures", "upgrade",
         "saturation", "kubernetes", "docs-secured", "for-java", "hbase-kerberos", "interruptions", "runbooks", "chdb",
+        "calm", "pauses",
     )),
     Step("simulation", ("toolchain",), ALONE),
     Step("fuzz", ("toolchain",), ALONE),

@@ -57,7 +57,10 @@ step_clippy() {
         cargo check --locked --examples --manifest-path compat-tests/stress/fuzz/Cargo.toml
 }
 step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --features internal-docs --no-deps --lib; }
-step_lint() { scripts/version --check && scripts/lint && python3 -B compat-tests/lib/runner_test.py; }
+step_lint() {
+    scripts/version --check && scripts/lint && python3 -B compat-tests/lib/runner_test.py &&
+        (cd compat-tests && python3 -B -m unittest harness.session_test stress.calm.judge_test)
+}
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast; }
 step_seeds() {
     scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mode mild --seeds 200 --threads "$(nproc)" &&
@@ -150,6 +153,7 @@ step_campaigns() {
     return $failed
 }
 step_faults() { scripts/campaign faults --minutes 4 --linearizable-reads; }
+step_calm() { only_oxkeeper; scripts/campaign calm --seed "${CALM_FROM:-0}" --plans "${CALM_PLANS:-26}"; }
 step_partial-failures() { compat-tests/stress/partial/run.sh kafka curator; }
 step_upgrade() {
     local release
