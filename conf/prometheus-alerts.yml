@@ -221,6 +221,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects {{ $value | humanize }} requests per second because of a {{ $labels.limit }} limit"
           description: "Budget limit: the log says whether memoryBudgetInMb, diskBudgetInMb or diskReserveInMb was reached. Rate limit: `oxkeeper top` shows the busiest clients."
+      - alert: OxkeeperMemoryNearLimit
+        expr: oxkeeper_memory_limit_ratio > 0.75
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
+          description: "The kernel kills the server at the limit. Raise the limit, and set memoryBudgetInMb below it."
       - alert: ZooKeeperManyWatches
         expr: watch_count > 1000000
         for: 15m

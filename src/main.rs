@@ -80,6 +80,7 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
     raise_open_file_limit();
     warn_of_file_size_limit();
     oxkeeper::signals::answer_quit();
+    systemd::feed_watchdog();
     let shutdown = Shutdown::watch();
     let config =
         if arguments.is_empty() { Config::embedded(system) } else { Config::from_arguments(arguments, system) };
@@ -100,8 +101,7 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
             if shutdown.state().code == 0 {
                 oxkeeper::server::start_over(&error);
             }
-            tracing::error!(%error, "fatal error, exiting");
-            log_output::print_error(&error.to_string());
+            log_output::report_fatal(&error);
             ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1))
         }
     }

@@ -58,6 +58,7 @@ FAST = [
     scenario("java-matrix", 0.3),
     scenario("operations", 0.3),
     scenario("operator", 0.2),
+    scenario("hosts", 0.2),
     scenario("interface", 0.2),
     scenario("cclient", 0.2),
     # It measures how long a command takes.

@@ -6,7 +6,7 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use crate::disk::{Disk, Privacy, RealDisk, folder_of};
+use crate::disk::{Disk, Privacy, RealDisk, folder_of, owner};
 use crate::os::platform;
 
 /// The longest chain of symbolic links that Linux follows.
@@ -140,7 +140,10 @@ fn create_beside(target: &Path, mode: u32) -> io::Result<(File, PathBuf)> {
         left.iter().try_for_each(lock)?;
         fs::remove_file(&path)?;
     }
-    let file = File::options().write(true).create_new(true).mode(mode).open(&path)?;
+    let file = match owner::create_new(&path, mode) {
+        Some(file) => file,
+        None => File::options().write(true).create_new(true).mode(mode).open(&path)?,
+    };
     lock(&file)?;
     Ok((file, path))
 }

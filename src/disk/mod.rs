@@ -53,4 +53,4 @@ pub use procedures::supersede::{
 pub(crate) use procedures::truncate::truncate_served;
 pub use procedures::truncate::{Truncated, base_snapshot, truncate};
 
-pub(crate) use fs::process_scan;
+pub(crate) use fs::{owner, process_scan};

@@ -13,6 +13,7 @@ mod full_disk;
 mod net;
 mod pause_monitor;
 mod peers;
+mod preconditions;
 #[cfg(test)]
 mod sasl_tests;
 mod start;
@@ -29,7 +30,7 @@ pub(crate) use dry_run::{DataSummary, describe_choice, describe_dispute, dry_run
 pub use full_disk::wait_for_space;
 
 use crate::config::Config;
-use crate::disk::{FolderLock, StoreError};
+use crate::disk::{Dirs, FolderLock, StoreError, owner};
 use crate::os::clock::Clock;
 use crate::os::locked;
 use crate::telemetry::audit::{Operation, Result as AuditResult};
@@ -85,11 +86,18 @@ pub enum ServerError {
 }
 
 impl ServerError {
+    /// A JAAS file or a keytab may arrive after the start, so this has the exit code of a temporary failure.
+    fn login(why: String) -> ServerError {
+        ServerError::System { what: "SASL login", error: io::Error::other(why) }
+    }
+
     /// The exit code that Apache ZooKeeper uses for this kind of failure.
     pub fn exit_code(&self) -> i32 {
         match self {
             ServerError::Store(error) => error.exit_code(),
-            ServerError::Unsupported(_) | ServerError::Tls(_) => 2,
+            ServerError::Unsupported(_) => 2,
+            // A store may arrive after the start, so the service manager must try again.
+            ServerError::Tls(_) => 1,
             ServerError::Admin(_) => 4,
             ServerError::Listen { .. } | ServerError::System { .. } | ServerError::AuditLog { .. } => 1,
         }
@@ -133,6 +141,7 @@ impl Server {
     fn try_start(config: &Config) -> Result<Server, ServerError> {
         let clock = Clock::default();
         check(config)?;
+        owner::act_for_owners(&Dirs::new(&config.data_dir, Some(&config.data_log_dir)));
         let audit = AuditLog::open(config, clock)?.map(Arc::new);
         let server = start::start(config, clock, audit.clone());
         if let Some(audit) = audit {

@@ -2,9 +2,9 @@
 //! Nothing but `Server` may depend on this module.
 
 use super::admin::command_runner::{CommandRunner, TRACE_MASK};
-use super::admin::http::{AdminServer, Running};
+use super::admin::http::{AdminServer, Running, inform_watchdog};
 use super::admin::monitor::Monitor;
-use super::admin::scrape;
+use super::admin::{memory_watch, scrape};
 use super::clients::{self, Ports};
 use super::disk_threads::audit_log::AuditLog;
 use super::disk_threads::disk_metrics::DiskMetrics;
@@ -46,11 +46,14 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let config = &net::own_names::resolve(config);
     let started = Instant::now();
     let Security { policy, logins } = Security::load(config)?;
-    let lock = disk_threads::storage(config, clock).open(FolderLock::take)?;
+    super::preconditions::check(config)?;
     // Bind the metrics port and start the admin server first, so that probes can connect while the data loads.
     let metrics_page = scrape::listen(config)?;
     let trace_mask = Arc::new(AtomicI64::new(TRACE_MASK));
     let admin = AdminServer::start(config, policy.clone(), trace_mask.clone())?;
+
+    memory_watch::warn_without_budget(config);
+    let lock = disk_threads::storage(config, clock).open(FolderLock::take)?;
     let Loaded { config, driver, log, snapshotter, disk_metrics, rescue, times } = load(config, clock, &policy, audit)?;
     let (config, storage, zxid) = (&config, snapshotter.storage(), driver.tree.read(Tree::zxid));
 
@@ -70,7 +73,10 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     disk_threads::autopurge::start(config, snapshotter.clone(), budget)?;
     rescue.start()?;
     let closing = snapshotter.clone();
-    super::pause_monitor::start(config, disk_metrics.clone(), move || closing.is_closed())?;
+    let is_closed = move || closing.is_closed();
+    super::pause_monitor::start(config, disk_metrics.clone(), is_closed.clone())?;
+    memory_watch::start(monitor.memory_budget, is_closed)?;
+    inform_watchdog(driver.clone())?;
     disk_threads::scrubber::start(driver.clone(), log, snapshotter.clone(), disk_metrics.clone())?;
     if let Some(admin) = &admin {
         let (owners, digest, ensemble) = (storage.owner_rules(), config.digest_enabled, config.is_quorum());
@@ -99,7 +105,7 @@ impl Security {
     pub(super) fn load(config: &Config) -> Result<Security, ServerError> {
         Ok(Security {
             policy: Arc::new(policy_of(config)?),
-            logins: logins::of_clients(config).map_err(|error| ServerError::Unsupported(error.0))?,
+            logins: logins::of_clients(config).map_err(|error| ServerError::login(error.0))?,
         })
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use super::observer::ObserverProgress;
 use super::probe::{Prober, timed_out, unreachable};
 use super::report::{Report, Role};
 use super::status::{Observation, Status};
@@ -107,7 +108,10 @@ impl Prober {
             None => self.report(address).ok(),
         };
         consult_peers(&ensemble, started, ask, &mut observed);
-        Ok(Status::of(ensemble, observed))
+
+        let mut status = Status::of(ensemble, observed);
+        status.observers = ObserverProgress::of_all(&status, seeds.iter().map(|seed| &seed.report));
+        Ok(status)
     }
 
     /// The report of the server that responds at `server`, and its own address if `server` is a load balancer.

@@ -7,6 +7,7 @@
 mod can_stop;
 mod discover;
 mod findings;
+mod observer;
 mod peers;
 mod probe;
 mod report;
@@ -16,7 +17,8 @@ mod tests;
 
 pub(crate) use discover::{ReadConfig, Seed};
 pub(crate) use findings::{Cause, FINDINGS_FIELD, Findings};
+pub(crate) use observer::ObserverProgress;
 pub(crate) use peers::{Peer, PeerView};
 pub(crate) use probe::{NOT_SERVING, Prober, RESPONSE_TIMEOUT, fields};
-pub(crate) use report::{AdminEndpoint, BRIEF_FIELD, DiskSpace, REPORT_REQUEST, Report, Role};
+pub(crate) use report::{AdminEndpoint, BRIEF_FIELD, DiskSpace, REPORT_REQUEST, Report, Resources, Role};
 pub(crate) use status::{Health, MemberStatus, Status, failures_tolerated};

@@ -48,6 +48,9 @@ pub(crate) struct Report {
     pub peers: Option<PeerView>,
     /// The server was started with its secure client port in its server line.
     pub has_secure_line: bool,
+    pub resources: Option<Resources>,
+    /// The numbers of transactions with a matching digest and with another one, since the tree was loaded.
+    pub digest_counts: Option<[u64; 2]>,
     /// Why the server itself could not be asked, if this report is derived from a [`PeerView`].
     #[serde(skip)]
     pub unreachable: Option<String>,
@@ -113,6 +116,36 @@ impl DiskSpace {
 
     pub(crate) fn free_percent(self) -> u64 {
         (u128::from(self.free_bytes) * 100).checked_div(self.size_bytes.into()).map_or(100, |percent| percent as u64)
+    }
+}
+
+/// What a server's process uses.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Resources {
+    /// Resident memory.
+    pub memory_bytes: u64,
+    /// The memory limit, unless a budget keeps the server below it.
+    pub unguarded_limit_bytes: Option<u64>,
+    pub cpu_seconds: f64,
+    pub uptime_seconds: u64,
+}
+
+impl Resources {
+    /// As in the alert `OxkeeperMemoryNearLimit`.
+    const LIMIT_RATIO_MAX: f64 = 0.75;
+
+    pub(crate) fn limit_ratio(&self) -> Option<f64> {
+        Some(self.memory_bytes as f64 / self.unguarded_limit_bytes? as f64)
+    }
+
+    /// A sentence without its subject.
+    pub(crate) fn memory_warning(&self) -> Option<String> {
+        let percent = 100.0 * self.limit_ratio().filter(|ratio| *ratio > Self::LIMIT_RATIO_MAX)?;
+        Some(format!(
+            "uses {percent:.0}% of its memory limit, at which the kernel kills it; raise the limit, and set \
+             memoryBudgetInMb below it"
+        ))
     }
 }
 

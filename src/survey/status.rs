@@ -6,6 +6,7 @@ use std::io;
 use serde::Serialize;
 
 use super::findings::Cause;
+use super::observer::ObserverProgress;
 use super::report::{DiskSpace, Report, Role};
 use crate::config::{Ensemble, PeerType};
 use crate::wire::proto::Zxid;
@@ -64,6 +65,8 @@ pub(crate) struct Status {
     pub failures_tolerated: Option<usize>,
     pub members: Vec<MemberStatus>,
     pub warnings: Vec<String>,
+    /// The Oxkeeper observers of a Java leader.
+    pub observers: Vec<ObserverProgress>,
     /// Empty for a standalone server.
     #[serde(skip)]
     pub ensemble: Ensemble,
@@ -108,7 +111,8 @@ impl Status {
             summary: "a standalone server, without redundancy".into(),
             leader: None,
             failures_tolerated: Some(0),
-            warnings: disk_warning(&member).into_iter().collect(),
+            warnings: disk_warning(&member).into_iter().chain(memory_warning(&member)).collect(),
+            observers: Vec::new(),
             members: vec![member],
             ensemble: Ensemble::default(),
         }
@@ -153,7 +157,7 @@ impl Status {
             }
             _ => summary(&members, leader, failures_tolerated),
         };
-        Status { health, summary, leader, failures_tolerated, members, warnings, ensemble }
+        Status { health, summary, leader, failures_tolerated, members, warnings, observers: Vec::new(), ensemble }
     }
 
     pub(crate) fn member(&self, id: i64) -> Result<&MemberStatus, String> {
@@ -292,7 +296,7 @@ fn silent(id: i64, why: String, leader: Option<&Report>, is_down: bool) -> Membe
 }
 
 /// The number of transactions by which a member lags. A member that serves has all transactions of earlier epochs.
-fn lag(leader: i64, member: i64) -> u64 {
+pub(super) fn lag(leader: i64, member: i64) -> u64 {
     let epoch_start = Zxid::new(Zxid(leader).epoch(), 0).0;
     u64::try_from(leader.saturating_sub(member.max(epoch_start))).unwrap_or(0)
 }
@@ -306,7 +310,15 @@ fn warnings(member: &MemberStatus, ensemble: &Ensemble) -> Vec<String> {
         (report.is_reconfiguring, "knows a reconfiguration that is not committed yet"),
     ];
     let found = cases.into_iter().filter(|(applies, _)| *applies);
-    found.map(|(_, what)| format!("server.{} {what}", member.id)).chain(disk_warning(member)).collect()
+    found
+        .map(|(_, what)| format!("server.{} {what}", member.id))
+        .chain(disk_warning(member))
+        .chain(memory_warning(member))
+        .collect()
+}
+
+fn memory_warning(member: &MemberStatus) -> Option<String> {
+    Some(format!("server.{} {}", member.id, member.report.as_ref()?.resources?.memory_warning()?))
 }
 
 fn disk_warning(member: &MemberStatus) -> Option<String> {

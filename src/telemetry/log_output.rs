@@ -5,10 +5,12 @@
 use super::log_queue::{BLOCKED_AFTER, LogQueue};
 use std::cell::Cell;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
 use std::time::Duration;
+use tracing::Level;
 
 /// How long a panic may take to print its message and backtrace.
 const PANIC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -82,11 +84,40 @@ pub fn exit(code: i32) -> ! {
     std::process::exit(code)
 }
 
+/// Whether systemd has connected this stream to the journal. A redirected process may have inherited the variable.
+pub(super) fn is_journal(stream: impl AsFd) -> bool {
+    let Ok(journal) = std::env::var("JOURNAL_STREAM") else { return false };
+    rustix::fs::fstat(stream).is_ok_and(|found| journal == format!("{}:{}", found.st_dev, found.st_ino))
+}
+
+/// The prefix that gives a line its priority in the journal (sd-daemon(3)).
+pub(super) fn journal_prefix(level: Level) -> &'static str {
+    match level {
+        Level::ERROR => "<3>",
+        Level::WARN => "<4>",
+        Level::INFO => "<6>",
+        _ => "<7>",
+    }
+}
+
+/// Reports the error that ends the server in the log and on standard error, but only once in the journal.
+pub fn report_fatal(error: &dyn std::fmt::Display) {
+    tracing::error!(target: "oxkeeper", %error, "fatal error, exiting");
+
+    let is_in_journal = tracing::enabled!(target: "oxkeeper", Level::ERROR) && is_journal(io::stdout());
+    if !(is_in_journal && is_journal(io::stderr())) {
+        print_error(&error.to_string());
+    }
+}
+
 /// Flushes the log and writes a line to standard error. Gives up if that fails or blocks.
 pub fn print_error(text: &str) {
     flush();
-    let (line, (done, printed)) = (format!("{text}\n"), channel());
-    match Builder::new().spawn(move || done.send(io::stderr().write_all(line.as_bytes()))) {
+    let prefix = if is_journal(io::stderr()) { journal_prefix(Level::ERROR) } else { "" };
+    let lines = String::from_iter(text.lines().map(|line| format!("{prefix}{line}\n")));
+
+    let (done, printed) = channel();
+    match Builder::new().spawn(move || done.send(io::stderr().write_all(lines.as_bytes()))) {
         Ok(_) => drop(printed.recv_timeout(BLOCKED_AFTER)),
         Err(_) => drop(writeln!(io::stderr(), "{text}")),
     }

@@ -12,8 +12,8 @@ use tracing::Dispatch;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
-use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// The longest filter that can be set at run time.
@@ -112,15 +112,56 @@ fn subscriber<W: io::Write + 'static>(
     output: impl Fn() -> W + Send + Sync + 'static,
 ) -> (Dispatch, Reload) {
     let builder = tracing_subscriber::fmt().with_env_filter(filter).log_internal_errors(false);
+    let is_journal = log_output::is_journal(io::stdout());
     // A reload fails only if the subscriber is gone.
     if json {
-        let builder = builder.json().with_writer(move || EscapedJson(output())).with_filter_reloading();
+        let builder = builder
+            .json()
+            .with_writer(Lines { output: move || EscapedJson(output()), is_journal })
+            .with_filter_reloading();
         let handle = builder.reload_handle();
         return (builder.into(), Box::new(move |filter| drop(handle.reload(filter))));
     }
-    let builder = builder.with_ansi(colours).fmt_fields(EscapedFields).with_writer(output).with_filter_reloading();
+    let builder = builder
+        .with_ansi(colours)
+        .fmt_fields(EscapedFields)
+        .with_writer(Lines { output, is_journal })
+        .with_filter_reloading();
     let handle = builder.reload_handle();
     (builder.into(), Box::new(move |filter| drop(handle.reload(filter))))
+}
+
+/// Makes the writer for each line. In the journal, a line begins with its priority.
+struct Lines<F> {
+    output: F,
+    is_journal: bool,
+}
+
+impl<W: io::Write, F: Fn() -> W> MakeWriter<'_> for Lines<F> {
+    type Writer = Prefixed<W>;
+
+    fn make_writer(&self) -> Prefixed<W> {
+        Prefixed("", (self.output)())
+    }
+
+    fn make_writer_for(&self, event: &tracing::Metadata<'_>) -> Prefixed<W> {
+        let prefix = if self.is_journal { log_output::journal_prefix(*event.level()) } else { "" };
+        Prefixed(prefix, (self.output)())
+    }
+}
+
+/// Receives one whole line per write.
+struct Prefixed<W>(&'static str, W);
+
+impl<W: io::Write> io::Write for Prefixed<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.1.write_all(&[self.0.as_bytes(), line].concat())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.1.flush()
+    }
 }
 
 /// Formats the message and the fields of a text line.

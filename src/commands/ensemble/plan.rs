@@ -192,7 +192,16 @@ mod tests {
         let members: Vec<_> = (1..).zip(members.chars()).map(member).collect();
         let failures_tolerated = failures_tolerated(&ensemble, |id| members[id as usize - 1].healthy);
         let (summary, warnings) = Default::default();
-        Status { health: Health::Healthy, summary, leader: Some(1), failures_tolerated, members, warnings, ensemble }
+        Status {
+            health: Health::Healthy,
+            summary,
+            leader: Some(1),
+            failures_tolerated,
+            members,
+            warnings,
+            observers: Vec::new(),
+            ensemble,
+        }
     }
 
     fn line(id: i64) -> Member {

@@ -10,7 +10,7 @@ use super::member::{Joiner, seed_port};
 use super::{Common, Failure, Outcome, Target, invalid, refused};
 use crate::commands::output_file::{self, Readers};
 use crate::config::{Config, Ensemble, Member, PeerType, Properties, SystemProperties, dynamic, text};
-use crate::disk::{Dirs, RealDisk};
+use crate::disk::{Dirs, RealDisk, owner};
 
 const PLAIN_PORT: &str = "clientPort";
 const SECURE_PORT: &str = "secureClientPort";
@@ -61,7 +61,8 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     ensemble.members.insert(own.id, own);
     let lines = configuration(&settings, &ensemble, &ports);
     let myid = data_dir.join("myid");
-    std::fs::create_dir_all(&data_dir)
+    owner::act_for_owners(&dirs);
+    owner::create_dir_all(&data_dir)
         .and_then(|()| output_file::write(&myid, format!("{}\n", args.joiner.id).as_bytes(), Readers::Default))
         .map_err(|error| failed(&myid, &error))?;
     // The file may hold passwords.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{Common, Failure, INVALID, Outcome, REFUSED, Target, Waiter, invalid, seconds, table};
-use crate::survey::{Health, MemberStatus, Status};
+use crate::survey::{Health, MemberStatus, ObserverProgress, Status};
 use crate::wire::printable;
 
 #[derive(Debug, clap::Args)]
@@ -77,7 +77,19 @@ fn text(status: &Status) -> String {
     let rows: Vec<_> = std::iter::once(head.to_vec()).chain(status.members.iter().map(row)).collect();
     let warnings = status.warnings.iter().map(|warning| format!("warning: {warning}"));
     let verdict = format!("{}: {}", json!(status.health).as_str().unwrap_or_default(), status.summary);
-    [table(&rows)].into_iter().chain(problems(status)).chain(warnings).chain([verdict]).collect::<Vec<_>>().join("\n")
+    let notes = status.observers.iter().map(progress).chain(problems(status)).chain(warnings);
+    [table(&rows)].into_iter().chain(notes).chain([verdict]).collect::<Vec<_>>().join("\n")
+}
+
+fn progress(observer: &ObserverProgress) -> String {
+    let ObserverProgress { id, matching_transactions, differing_transactions, lag, resources } = observer;
+    format!(
+        "server.{id} observes: {matching_transactions} transactions with the leader's digest, {differing_transactions} \
+         with another; lag {lag}; memory {}; CPU {:.1} s in {} s",
+        indicatif::HumanBytes(resources.memory_bytes),
+        resources.cpu_seconds,
+        resources.uptime_seconds
+    )
 }
 
 fn row(member: &MemberStatus) -> Vec<String> {

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use super::output::Failure;
-use crate::disk::{Dirs, FolderLock, RealDisk, folder_of, markers, process_scan};
+use crate::disk::{Dirs, FolderLock, RealDisk, folder_of, markers, owner, process_scan};
 
 /// Describes the evidence that the directories are in use; `None` if there is none.
 pub fn evidence(dirs: &Dirs) -> Option<String> {
@@ -16,16 +16,26 @@ pub fn evidence(dirs: &Dirs) -> Option<String> {
         .or_else(|| pid_file(dirs))
         .or_else(|| process_scan::writer(dirs))
         .or_else(|| process_scan::apache_server(dirs))
+        .or_else(|| process_scan::log_writer(dirs))
 }
 
 /// Locks the directories for a tool that changes them. Fails if a server is using them.
 pub fn hold(dirs: &Dirs) -> Result<FolderLock, Failure> {
     refuse_if_held(dirs)?;
+    owner::act_for_owners(dirs);
     Ok(FolderLock::take(dirs)?)
 }
 
 /// Fails when a server holds the directories, or was interrupted while it replaced their files.
 pub fn refuse_if_held(dirs: &Dirs) -> Result<(), Failure> {
+    if let Some(user) = process_scan::hidden_user(dirs) {
+        return Err(Failure::new(format!(
+            "{}: user id {user} has written the newest files, and this user cannot see whether that server still runs. \
+             Run this command as root; nothing was changed",
+            dirs.snapshots.display()
+        )));
+    }
+
     match evidence(dirs) {
         None => Ok(markers::refuse_unfinished_rescue(&RealDisk, dirs)?),
         Some(sign) => Err(Failure::new(format!(

@@ -11,19 +11,20 @@ use super::in_use;
 use super::output::{Failure, Output};
 use super::tool_disk::remove_staging;
 use crate::commands::output_file::{self, Readers};
-use crate::disk::{Dirs, Disk, RealDisk, StoreError};
+use crate::commands::tools::installation::{default_config, names_config, parse_path};
+use crate::disk::{Dirs, Disk, RealDisk, StoreError, owner};
 
 /// Arguments of `init`.
 #[derive(Debug, Args)]
 pub struct Init {
-    /// The data directory (dataDir).
-    #[arg(required_unless_present = "configfile", conflicts_with = "configfile")]
+    /// The data directory (dataDir), or a zoo.cfg. Default, except with --force: the installed zoo.cfg.
+    #[arg(value_parser = parse_path, conflicts_with = "configfile")]
     data_dir: Option<PathBuf>,
     /// The transaction log directory (dataLogDir), if it is separate.
     #[arg(long, conflicts_with = "configfile")]
     log_dir: Option<PathBuf>,
     /// Read the directories from this zoo.cfg.
-    #[arg(long)]
+    #[arg(long, value_parser = parse_path)]
     configfile: Option<PathBuf>,
     /// The server id to write to the myid file.
     #[arg(long)]
@@ -61,7 +62,8 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     remove_staging(&dirs);
     drop(held);
     dirs.check(&RealDisk, true)?;
-    std::fs::create_dir_all(&data_dir).map_err(StoreError::io(&data_dir, "create the directory"))?;
+    owner::act_for_owners(&dirs);
+    owner::create_dir_all(&data_dir).map_err(StoreError::io(&data_dir, "create the directory"))?;
     let write = |path: &Path, text: &str| {
         output_file::write(path, text.as_bytes(), Readers::Default)
             .map_err(|error| Failure::new(format!("{}: cannot write: {error}", path.display())))
@@ -95,13 +97,15 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
 }
 
 fn target_dirs(args: &Init) -> Result<(PathBuf, PathBuf), Failure> {
-    if let Some(file) = &args.configfile {
-        let (data_dir, log_dir) = super::configured_dirs(file)?;
-        let log_dir = log_dir.unwrap_or_else(|| data_dir.clone());
-        return Ok((data_dir, log_dir));
-    }
-    let data_dir = args.data_dir.clone().expect("clap requires it without --configfile");
-    let log_dir = args.log_dir.clone().unwrap_or_else(|| data_dir.clone());
+    let named = match args.configfile.as_ref().or(args.data_dir.as_ref()) {
+        Some(named) => named.clone(),
+        None if args.force => return Err(Failure::new("--force deletes data: name the zoo.cfg or the directory")),
+        None => default_config(),
+    };
+
+    let is_config = args.configfile.is_some() || names_config(&named);
+    let (data_dir, log_dir) = if is_config { super::configured_dirs(&named)? } else { (named, None) };
+    let log_dir = args.log_dir.clone().or(log_dir).unwrap_or_else(|| data_dir.clone());
     Ok((data_dir, log_dir))
 }
 

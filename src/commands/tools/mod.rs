@@ -9,6 +9,7 @@ mod doctor;
 mod history;
 mod in_use;
 mod init;
+mod installation;
 mod log_check;
 mod output;
 mod preflight;
@@ -117,9 +118,17 @@ fn configured_dirs(file: &Path) -> Result<(PathBuf, Option<PathBuf>), Failure> {
     Ok((data_dir, named("dataLogDir").filter(|dir| !dir.as_os_str().is_empty())))
 }
 
+/// Whether an argument that may name a snapshot or a transaction log names a configuration file instead.
+fn is_config(path: &Path) -> bool {
+    // Data files are binary, and a znode in them may hold the text of a configuration.
+    let is_text = || crate::config::text::read_bytes(path).is_ok_and(|bytes| !bytes.contains(&0));
+    path.extension().is_some_and(|it| it == "cfg") || path.is_file() && is_text() && configured_dirs(path).is_ok()
+}
+
 /// Resolves an argument to the data directories. It may name dataDir, its `version-2`, or a zoo.cfg.
 fn resolve_dirs(path: &Path, log_dir: Option<&Path>) -> Result<Dirs, Failure> {
-    let (data_dir, named_log_dir) = if path.is_file() { configured_dirs(path)? } else { (path.to_owned(), None) };
+    let (data_dir, named_log_dir) =
+        if installation::names_config(path) { configured_dirs(path)? } else { (path.to_owned(), None) };
     backup::refuse_as_source(path)?;
     let inner = |dir: &Path| {
         let version = dir.join("version-2");

@@ -16,6 +16,7 @@ use super::in_use;
 use super::log_check::{Category, Finding, Level};
 use super::output::{Failure, Output};
 use super::tool_disk::abandoned_staging;
+use crate::commands::tools::installation::{default_config, parse_path, unit_config};
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
 use crate::os::platform;
@@ -30,8 +31,8 @@ const SERVICE_CONFIG_DIR: &str = "/etc/zookeeper";
 
 #[derive(Debug, Default, clap::Args)]
 pub struct Check {
-    /// The configuration file
-    #[arg(value_name = "zoo.cfg")]
+    /// The configuration file [default: the installed zoo.cfg]
+    #[arg(default_value_os_t = default_config(), hide_default_value = true, value_parser = parse_path, value_name = "zoo.cfg")]
     file: PathBuf,
     /// A system property that the server will get. SERVER_JVMFLAGS and JVMFLAGS are read too; for a file in
     /// /etc/zookeeper, also from /etc/default/oxkeeper
@@ -43,7 +44,7 @@ pub struct Check {
     /// Also list what would stop this release of Apache ZooKeeper: 3.8, 3.9, 3.10, or one such as 3.9.7
     #[arg(long, value_name = "VERSION", value_parser = Release::parse)]
     for_java: Option<Release>,
-    /// The server's user, whose permissions root checks [default: the owner of dataDir]
+    /// The server's user, whose permissions root checks [default: that of the systemd unit, or the owner of dataDir]
     #[arg(long, value_name = "NAME", value_parser = User::parse)]
     user: Option<User>,
     /// Print one JSON object
@@ -103,6 +104,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     // The packages' unit does not run as root, even if the server that it replaces does.
     let stays_root = args.user.is_none() && is_in_use && !is_service(file) && is_served_by_root(&config);
     let user = if stays_root { None } else { other_user(args, &config, &mut findings) };
+    findings.extend(user.as_ref().and_then(|user| user.lacks_access(&dirs)));
     let mut load = || (!args.no_data).then(|| data(&config, is_in_use, &mut findings)).flatten();
     let data = user.as_ref().and_then(|user| user.run(&mut load).ok()).unwrap_or_else(load);
     // The data may hold a newer membership, with other ports.
@@ -128,7 +130,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
 }
 
 fn is_service(file: &Path) -> bool {
-    std::path::absolute(file).is_ok_and(|file| file.starts_with(SERVICE_CONFIG_DIR))
+    std::path::absolute(file).is_ok_and(|file| file.starts_with(SERVICE_CONFIG_DIR) || Some(file) == unit_config())
 }
 
 fn note(text: impl Into<String>) -> Finding {
@@ -233,7 +235,9 @@ fn java_value<'a>(system: &'a SystemProperties, key: &str) -> Option<&'a str> {
 /// Whether a server that runs as root listens on a client port.
 fn is_served_by_root(config: &Config) -> bool {
     let ports = [config.client_port, config.secure_client_port].into_iter().flatten();
-    ports.filter_map(process_scan::listener).any(|pid| process_scan::is_server(pid) && process_scan::runs_as_root(pid))
+    ports
+        .filter_map(process_scan::listener)
+        .any(|pid| process_scan::is_server(pid) && process_scan::user_of(pid) == Some(0))
 }
 
 /// The server's user, if it is not the caller and the caller can take its permissions.

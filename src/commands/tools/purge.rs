@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::output::{Failure, Output};
+use super::output::{Failure, Output, print_diagnostic};
+use crate::commands::tools::installation::{default_config, names_config, parse_path};
 use crate::disk::{self, Dirs, RETAIN_MIN, RealDisk};
 
 const USAGE: &str = "\
@@ -19,7 +20,9 @@ PurgeTxnLog dataLogDir [snapDir] -n count
 /// Arguments of `purge`.
 #[derive(Debug, Args)]
 pub struct Purge {
-    /// The transaction log directory (dataLogDir, or dataDir if that is not set).
+    /// A zoo.cfg, or the transaction log directory (dataLogDir, or dataDir if that is not set).
+    /// Default: the installed zoo.cfg.
+    #[arg(default_value_os_t = default_config(), hide_default_value = true, value_parser = parse_path)]
     data_log_dir: PathBuf,
     /// The snapshot directory (dataDir), if it is separate.
     snap_dir: Option<PathBuf>,
@@ -37,12 +40,7 @@ pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
     let Some(count) = count else {
         return Err(Failure::new(format!("count should be greater than or equal to {RETAIN_MIN}\n{USAGE}")));
     };
-    let dirs = Dirs::new(args.snap_dir.as_ref().unwrap_or(&args.data_log_dir), Some(&args.data_log_dir));
-    for dir in [&dirs.snapshots, &dirs.logs] {
-        if !dir.is_dir() {
-            return Err(Failure::new(format!("{}: no such directory", dir.display())));
-        }
-    }
+    let dirs = target_dirs(args)?;
     // A server may be running, as with a scheduled zkCleanup.sh: the purged files are older than any that it reads or
     // writes.
     let changed = changes(&dirs);
@@ -59,6 +57,29 @@ pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
         writeln!(out, "Removing file: {changed}\t{}", path.display())?;
     }
     Ok(0)
+}
+
+fn target_dirs(args: &Purge) -> Result<Dirs, Failure> {
+    let named = &args.data_log_dir;
+    let dirs = match &args.snap_dir {
+        Some(snap_dir) => Dirs::new(snap_dir, Some(named)),
+        None if names_config(named) => super::resolve_dirs(named, None)?,
+        None => Dirs::new(named, None),
+    };
+    for dir in [&dirs.snapshots, &dirs.logs] {
+        if !super::path_exists(dir)? {
+            return Err(Failure::new(format!("{}: no such directory", dir.display())));
+        }
+    }
+
+    let has_one_kind = dirs.list_logs(&RealDisk)?.is_empty() != dirs.list_snapshots(&RealDisk)?.is_empty();
+    if has_one_kind && named.is_dir() && args.snap_dir.is_none() {
+        print_diagnostic(&format!(
+            "{dirs} does not have both snapshots and transaction logs, so no log is purged. If zoo.cfg has a dataLogDir, \
+             pass zoo.cfg instead of the directory"
+        ));
+    }
+    Ok(dirs)
 }
 
 /// The modification time of each file, in Java's format.

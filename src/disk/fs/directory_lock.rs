@@ -36,12 +36,9 @@ impl FolderLock {
             locked.extend(take(dir)?);
         }
         let started = Instant::now();
-        while let Some(evidence) = process_scan::apache_server(dirs) {
+        while let Some(error) = other_user(dirs) {
             if started.elapsed() > RETRY_TIMEOUT {
-                let why = format!(
-                    "another server is using this directory: {evidence}. Two servers would corrupt the data; stop the other one first"
-                );
-                return Err(StoreError::Held { path: dirs.snapshots.clone(), why });
+                return Err(error);
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -52,6 +49,22 @@ impl FolderLock {
     pub fn is_taken(dir: &Path) -> bool {
         let Ok(file) = File::open(dir) else { return false };
         flock(&file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK)
+    }
+}
+
+/// The error for a process that uses the directories without a lock.
+fn other_user(dirs: &Dirs) -> Option<StoreError> {
+    let path = dirs.snapshots.clone();
+    let why = |evidence| {
+        format!(
+            "another server is using this directory: {evidence}. Two servers would corrupt the data; stop the other one first"
+        )
+    };
+
+    match process_scan::apache_server(dirs) {
+        Some(evidence) => Some(StoreError::Held { path, why: why(evidence) }),
+        // This may also be a copy in progress, so a later start can succeed.
+        None => process_scan::log_writer(dirs).map(|evidence| StoreError::Folder { path, why: why(evidence) }),
     }
 }
 

@@ -9,6 +9,7 @@ pub(super) mod directory_lock;
 pub(super) mod dirs;
 pub(super) mod dry_disk;
 pub(super) mod error;
+pub(crate) mod owner;
 pub(super) mod privacy;
 pub(crate) mod process_scan;
 pub(super) mod real_disk;

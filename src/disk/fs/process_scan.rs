@@ -1,21 +1,68 @@
 //! Looks for other processes that use the data directories, as far as this user may inspect them. Apache
 //! ZooKeeper takes no lock, so its directories are identified from its command line, configuration and open files.
 
-use std::path::Path;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 
 use super::dirs::Dirs;
+use super::real_disk::RealDisk;
 use crate::config::Properties;
 use crate::os::platform::{self, command_line, identity, processes, small_file};
-pub(crate) use crate::os::platform::{listener, runs_as_root};
+pub(crate) use crate::os::platform::{listener, user_of};
 
-/// Describes a running Apache ZooKeeper server that is configured for one of the directories, if there is one.
+/// What the command line and the configuration of a process say about the directories.
+enum Claim {
+    Unrelated,
+    /// With the argument that names one of them.
+    Named(String),
+    /// It is an Apache ZooKeeper server, and this user cannot find out its directories.
+    Unknown,
+}
+
+/// Describes a running Apache ZooKeeper server that is configured for one of the directories, if there is one. A server
+/// whose configuration cannot be read counts if its user has written the newest files.
 pub fn apache_server(dirs: &Dirs) -> Option<String> {
-    let matcher = DirectoryMatcher::new(dirs);
     // Skip the ancestors: the command line of sudo or of a container's init process contains that of this process.
     let own: Vec<_> = lineage(std::process::id()).collect();
-    processes().filter(|pid| !own.contains(pid)).find_map(|pid| {
-        let config = matcher.configured_for(pid)?;
-        Some(format!("process {pid} runs Apache's server with {config}, which names it"))
+    processes().filter(|pid| !own.contains(pid)).find_map(|pid| match claim(pid, dirs) {
+        Claim::Unrelated => None,
+        Claim::Named(config) => Some(format!("process {pid} runs Apache's server with {config}, which names it")),
+        Claim::Unknown => {
+            let (file, _) = newest_of_other_users(dirs).find(|(_, owner)| Some(*owner) == user_of(pid))?;
+            Some(format!(
+                "process {pid} runs Apache's server as the owner of {}, and this user cannot see which directories it \
+                 uses (if it uses others, give the data to this user)",
+                file.display()
+            ))
+        }
+    })
+}
+
+/// Describes a writer of the newest log, which the kernel knows of even if the process is not visible.
+pub(crate) fn log_writer(dirs: &Dirs) -> Option<String> {
+    let log = newest_log(dirs).filter(|log| platform::has_other_writer(log))?;
+    Some(format!("another process has {} open for writing", log.display()))
+}
+
+/// The user who has written the newest files, if that user's processes are hidden from this one, as by `hidepid`.
+pub(crate) fn hidden_user(dirs: &Dirs) -> Option<u32> {
+    let is_hidden = !rustix::process::geteuid().is_root() && user_of(1).is_none();
+    newest_of_other_users(dirs).next().map(|(_, owner)| owner).filter(|_| is_hidden)
+}
+
+fn newest_log(dirs: &Dirs) -> Option<PathBuf> {
+    Some(dirs.logs.join(dirs.list_logs(&RealDisk).ok()?.pop()?.name))
+}
+
+/// The newest log and snapshot with their owners, unless they belong to this user, for whom [`log_writer`] works.
+fn newest_of_other_users(dirs: &Dirs) -> impl Iterator<Item = (PathBuf, u32)> {
+    let snapshots = dirs.list_snapshots(&RealDisk).unwrap_or_default();
+    let snapshot = snapshots.first().map(|newest| dirs.snapshots.join(&newest.name));
+
+    newest_log(dirs).into_iter().chain(snapshot).filter_map(|file| {
+        let owner = file.metadata().ok()?.uid();
+        (owner != rustix::process::geteuid().as_raw()).then_some((file, owner))
     })
 }
 
@@ -35,8 +82,8 @@ pub fn is_server(pid: u32) -> bool {
 
 /// The id and the command line of the Apache ZooKeeper server that is configured for these directories.
 pub(crate) fn apache_process(dirs: &Dirs) -> Option<(u32, Vec<String>)> {
-    let (matcher, own) = (DirectoryMatcher::new(dirs), lineage(std::process::id()).collect::<Vec<_>>());
-    command_lines().find(|(pid, _)| !own.contains(pid) && matcher.configured_for(*pid).is_some())
+    let own: Vec<_> = lineage(std::process::id()).collect();
+    command_lines().find(|(pid, _)| !own.contains(pid) && matches!(claim(*pid, dirs), Claim::Named(_)))
 }
 
 /// The id and the command line of every other process.
@@ -49,32 +96,43 @@ fn lineage(pid: u32) -> impl Iterator<Item = u32> {
     std::iter::successors(Some(pid), |pid| platform::parent(*pid))
 }
 
-struct DirectoryMatcher<'a> {
-    directories: [&'a Path; 2],
+fn claim(pid: u32, dirs: &Dirs) -> Claim {
+    let command = command_line(pid).unwrap_or_default();
+    let Some(class) = command.iter().position(|argument| is_server_class(argument)) else { return Claim::Unrelated };
+
+    let (source, named) = match &command[class + 1..] {
+        [] => return Claim::Unrelated,
+        // `ZooKeeperServerMain` also accepts `port dataDir` instead of a configuration file.
+        [port, dir, ..] if port.parse::<u16>().is_ok() => (format!("the data directory {dir}"), vec![dir.clone()]),
+        [file, ..] => match configured_dirs(pid, file) {
+            Some(named) => (file.clone(), named),
+            None => return Claim::Unknown,
+        },
+    };
+
+    let answers = Vec::from_iter(named.iter().map(|dir| is_one_of(dirs, pid, dir)));
+    if answers.contains(&Some(true)) {
+        Claim::Named(source)
+    } else if answers.contains(&None) {
+        Claim::Unknown
+    } else {
+        Claim::Unrelated
+    }
 }
 
-impl<'a> DirectoryMatcher<'a> {
-    fn new(dirs: &'a Dirs) -> Self {
-        DirectoryMatcher { directories: [&dirs.snapshots, &dirs.logs] }
-    }
+/// `dataDir` and `dataLogDir` in the configuration file of a process.
+fn configured_dirs(pid: u32, file: &str) -> Option<Vec<String>> {
+    let config = Properties::parse(&small_file(&platform::path_as_seen_by(pid, file)?)?).ok()?;
+    let entries = ["dataDir", "dataLogDir"].into_iter().filter_map(|key| config.get(key));
+    Some(entries.map(|entry| entry.value.clone()).collect())
+}
 
-    fn configured_for(&self, pid: u32) -> Option<String> {
-        let command = command_line(pid)?;
-        let class = command.iter().position(|argument| is_server_class(argument))?;
-        let arguments = &command[class + 1..];
-        let resolve = |path: &str| platform::path_as_seen_by(pid, path);
-        let names = |dir: &str| {
-            let named = identity(&resolve(dir).join("version-2"));
-            named.is_some() && self.directories.iter().any(|directory| identity(directory) == named)
-        };
-        // `ZooKeeperServerMain` also accepts `port dataDir` instead of a configuration file.
-        if let Some(dir) = arguments.get(1).filter(|dir| names(dir)) {
-            return Some(format!("the data directory {dir}"));
-        }
-        let file = arguments.first()?;
-        let config = Properties::parse(&small_file(&resolve(file))?).ok()?;
-        let mut dirs = ["dataDir", "dataLogDir"].into_iter().filter_map(|key| config.get(key));
-        dirs.any(|dir| names(&dir.value)).then(|| file.clone())
+/// Whether what a process calls `dir` holds one of `dirs`. `None` if this user cannot tell.
+fn is_one_of(dirs: &Dirs, pid: u32, dir: &str) -> Option<bool> {
+    let ours = [identity(&dirs.snapshots), identity(&dirs.logs)];
+    match platform::path_as_seen_by(pid, dir)?.join("version-2").metadata() {
+        Ok(theirs) => Some(ours.contains(&Some((theirs.dev(), theirs.ino())))),
+        Err(error) => (error.kind() != ErrorKind::PermissionDenied).then_some(false),
     }
 }
 
@@ -88,6 +146,7 @@ mod tests {
     use crate::disk::FolderLock;
     use std::fs;
     use std::io::BufRead;
+    use std::path::Path;
     use std::process::{Command, Stdio};
 
     /// Starts a process with the command line of an Apache ZooKeeper server. It exits when its stdin closes.

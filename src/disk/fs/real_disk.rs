@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fc
 use std::path::Path;
 use std::sync::Once;
 
-use super::{Disk, DiskFile};
+use super::{Disk, DiskFile, owner};
 use crate::os::platform;
 
 /// The machine's file system.
@@ -17,7 +17,7 @@ impl Disk for RealDisk {
     type File = File;
 
     fn create(&self, path: &Path) -> io::Result<File> {
-        OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)
+        owner::open(path, OpenOptions::new().read(true).write(true).create(true).truncate(true))
     }
 
     fn create_like(&self, path: &Path, like: &Path) -> io::Result<File> {
@@ -86,7 +86,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir(dir)
+        owner::create_dir(dir)
     }
 
     fn check_writable(&self, dir: &Path) -> io::Result<()> {

@@ -18,8 +18,8 @@ fn another_process_can_be_inspected() {
     assert_eq!(parent(pid), Some(std::process::id()));
     assert_eq!(command_line(pid).unwrap()[1..], ["-c", script]);
     assert!(environment(pid).contains(&"MARK=a b".into()));
-    assert_eq!(runs_as_root(pid), rustix::process::geteuid().is_root());
-    assert_eq!(identity(&path_as_seen_by(pid, "log.1")), identity(&log));
+    assert_eq!(user_of(pid), Some(rustix::process::geteuid().as_raw()));
+    assert_eq!(identity(&path_as_seen_by(pid, "log.1").unwrap()), identity(&log));
     assert_eq!(writer(&[dir.path()]), Some((pid, log.canonicalize().unwrap())));
     child.wait().unwrap();
     assert_eq!(writer(&[dir.path()]), None);

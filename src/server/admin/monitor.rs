@@ -3,6 +3,7 @@
 //! per batch. So the request path updates no shared metric.
 
 use super::command_runner::{Output, Worker, listing};
+use super::memory_watch;
 use crate::config::Config;
 use crate::disk::procedures::LoadTimes;
 use crate::member::{Member, Mode};
@@ -80,7 +81,7 @@ impl Monitor {
         Arc::new(Monitor {
             provider: provider_of(config),
             shows_process: config.metrics_export_jvm_info,
-            memory_budget: u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20),
+            memory_budget: memory_watch::budget(config),
             serves_tls: config.may_serve_tls(),
             key_stores: crate::security::tls::server_files(config),
             backup_file: config.backup_metrics_file(),
@@ -118,6 +119,9 @@ impl Monitor {
         }
         for (store, seconds) in crate::security::tls::expiries(&self.key_stores) {
             readings.set_own(metrics::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS, &store, seconds as f64);
+        }
+        if let Some(ratio) = memory_watch::resources(self.memory_budget).limit_ratio() {
+            readings.set_own(metrics::MEMORY_LIMIT_RATIO, "", ratio);
         }
         if let Some(file) = &self.backup_file {
             readings.set_own(metrics::BACKUP_VERIFIED_TIMESTAMP_SECONDS, "", last_backup(file).unwrap_or(0) as f64);

@@ -264,7 +264,7 @@ impl Rolling {
     }
 
     fn reopen(&mut self) -> io::Result<()> {
-        let file = OpenOptions::new().create(true).append(true).open(&self.path)?;
+        let file = crate::disk::owner::open(&self.path, OpenOptions::new().create(true).append(true))?;
         self.size = file.metadata()?.len();
         self.file = Some(file);
         Ok(())

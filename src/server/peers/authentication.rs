@@ -60,8 +60,7 @@ impl Credentials {
         let sasl = match config.quorum_auth_enable_sasl {
             false => None,
             true => {
-                let (admission, identity) =
-                    logins::of_members(config).map_err(|error| ServerError::Unsupported(error.0))?;
+                let (admission, identity) = logins::of_members(config).map_err(|error| ServerError::login(error.0))?;
                 Some(Sasl {
                     admission,
                     identity,

@@ -48,6 +48,7 @@ use hashbrown::{HashMap, HashSet};
 use index::Index;
 use node::Pages;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The database of a server: znodes, ACLs, and the sessions with their timeouts.
 #[derive(Debug)]
@@ -74,6 +75,8 @@ pub struct Tree {
     /// The last compared transaction, if a Java leader has predicted its digest wrongly. The next comparison needs this
     /// after a restart or a reconnect too.
     pub(crate) mispredicted: Option<Zxid>,
+    /// See [`Tree::digest_counts`]. No other access is ordered with them.
+    digest_counts: [AtomicU64; 2],
     fingerprint: Fingerprint,
     fault: OnceLock<String>,
     /// The nodes whose name is not ASCII.
@@ -114,6 +117,7 @@ impl Tree {
             logged: None,
             digest: 0,
             mispredicted: None,
+            digest_counts: Default::default(),
             fingerprint: Fingerprint::default(),
             fault: OnceLock::new(),
             non_ascii_names: 0,
@@ -190,6 +194,16 @@ impl Tree {
     /// As [`Tree::zxid`], but not the start of an epoch that a leader has set: the zxid at which the files end.
     pub(crate) fn last_transaction(&self) -> Zxid {
         if self.zxid.counter() == 0 { self.transaction } else { self.zxid }
+    }
+
+    /// After how many transactions this tree had the logged digest, and after how many it had another. This covers the
+    /// replay of the log, and the transactions of a Java leader.
+    pub(crate) fn digest_counts(&self) -> [u64; 2] {
+        self.digest_counts.each_ref().map(|count| count.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn count_digest(&self, logged: u64) {
+        self.digest_counts[usize::from(logged != self.digest())].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Sets the last applied transaction without applying one (a member that joins at an epoch's start).

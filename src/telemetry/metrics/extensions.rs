@@ -51,6 +51,8 @@ own! {
     REPAIRS_TOTAL = "oxkeeper_repairs_total", Counter, "", "Times that damaged or diverged data was replaced with the leader's";
     SCRAPE_SECONDS = "oxkeeper_scrape_seconds", Gauge, "", "Time taken to collect these metrics";
     HEAP_BYTES = "oxkeeper_heap_bytes", Gauge, "state", "Heap memory: allocated bytes, and bytes in the allocator's active pages";
+    MEMORY_LIMIT_RATIO = "oxkeeper_memory_limit_ratio", Gauge, "",
+        "Resident memory as a share of the memory limit; absent if memoryBudgetInMb is below that limit";
     THREADS = "oxkeeper_threads", Gauge, "", "Number of threads in this process";
     BUILD_INFO = "oxkeeper_build_info", Gauge, "version", "Always 1; the label holds the Oxkeeper version";
     SCRUB_PASSES_TOTAL = "oxkeeper_scrub_passes_total", Counter, "", "Completed checks of the files that a restart needs";

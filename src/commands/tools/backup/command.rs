@@ -12,16 +12,18 @@ use clap::Args;
 use super::copy::HistoryCopy;
 use super::log_end::{committed_by, end_of_live_copy};
 use super::manifest::{Manifest, dirs_of};
+use super::reserve::Reserve;
 use super::same_history::SourceEnd;
 use super::series::Series;
 use crate::commands::connect::ConnectArgs;
 use crate::commands::output_file::{self, Readers};
+use crate::commands::tools::installation::{default_config, parse_path};
 use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
-use crate::commands::tools::{in_use, keep_private, parse_zxid, refuse_without_log, resolve_dirs};
+use crate::commands::tools::{in_use, keep_private, parse_zxid, path_exists, refuse_without_log, resolve_dirs};
 use crate::disk::fs::FileStream;
 use crate::disk::{
     Decompress, Dirs, Disk, EpochFile, FolderLock, NodeRefused, Privacy, RealDisk, Restore, SnapshotName, SnapshotNode,
-    StoreError, base_snapshot, looks_whole, read_epoch, read_snapshot, restore_placeholder,
+    StoreError, base_snapshot, looks_whole, owner, read_epoch, read_snapshot, restore_placeholder,
 };
 use crate::telemetry::metrics::BACKUP_VERIFIED_TIMESTAMP_SECONDS;
 use crate::wire::proto::Zxid;
@@ -39,12 +41,15 @@ const SERVER_HELP: &str = "Ask the first of these servers that responds for the 
 
 /// Arguments of `backup`.
 #[derive(Debug, Args)]
+#[command(override_usage = "oxkeeper backup [OPTIONS] [DIR] <BACKUP>")]
 #[command(mut_arg("server", |server| server.conflicts_with("zxid").help(SERVER_HELP)))]
 pub struct Backup {
-    /// The data directory of the server (dataDir), or its zoo.cfg. The server may be running.
+    /// The data directory of the server (dataDir), or its zoo.cfg. The server may be running. If this is left
+    /// out, the installed zoo.cfg is used.
+    #[arg(value_parser = parse_path)]
     dir: PathBuf,
     /// A new directory, or an existing backup of the same server, which is then continued.
-    backup: PathBuf,
+    backup: Option<PathBuf>,
     /// The directory of the transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
     log_dir: Option<PathBuf>,
@@ -70,6 +75,16 @@ pub struct Backup {
     json: bool,
 }
 
+impl Backup {
+    fn source(&self) -> PathBuf {
+        if self.backup.is_some() { self.dir.clone() } else { default_config() }
+    }
+
+    fn destination(&self) -> &Path {
+        self.backup.as_ref().unwrap_or(&self.dir)
+    }
+}
+
 fn seconds(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(seconds) if (0.01..=86_400.0).contains(&seconds) => Ok(seconds),
@@ -79,17 +94,27 @@ fn seconds(text: &str) -> Result<f64, String> {
 
 /// Creates or continues a backup. The exit code is 1 on a digest mismatch, or if the source is behind `--server`.
 pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
-    let from = resolve_dirs(&args.dir, args.log_dir.as_deref())?;
+    let source = args.source();
+    let from = resolve_dirs(&source, args.log_dir.as_deref())?;
     for dir in [&from.snapshots, &from.logs] {
-        if !dir.is_dir() {
+        if !path_exists(dir)? {
             return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
         }
     }
     restore_placeholder::refuse_unfinished(&RealDisk, &from)?;
-    refuse_without_log(&args.dir, &from, args.log_dir.as_deref(), "--log-dir")?;
-    refuse_inside(&from, &args.backup)?;
-    let series = args.keep.map(|_| Series::open(&args.backup)).transpose()?;
-    let mut backup = series.as_ref().map_or_else(|| args.backup.clone(), Series::unfinished);
+    refuse_without_log(&source, &from, args.log_dir.as_deref(), "--log-dir")?;
+    refuse_inside(&from, args.destination())?;
+
+    owner::act_for_owners(&from);
+    let series = args.keep.map(|_| Series::open(args.destination())).transpose()?;
+    let mut backup = series.as_ref().map_or_else(|| args.destination().to_owned(), Series::unfinished);
+    let reserve = Reserve::of(&source, &from, &backup);
+    // A single backup of a stopped server may take all the space: it may be the last chance to save the data.
+    if series.is_some() || in_use::evidence(&from).is_some() {
+        let copied = Manifest::read(&backup)?.map(|manifest| manifest.zxid()).transpose()?;
+        reserve.ensure(copied, series.as_ref())?;
+    }
+
     let (mut copied, target, _lock) = copy(args, &from, &backup)?;
     copied.read_back()?;
     let manifest = write_manifest(&copied, &from, &backup)?;
@@ -116,7 +141,7 @@ pub fn backup(args: &Backup, out: &mut Output) -> Result<u8, Failure> {
         ));
     }
     if args.follow {
-        follow(args, &from, &mut copied, out)?;
+        follow(args, &from, &reserve, &mut copied, out)?;
     }
     Ok(u8::from(copied.replay.digest_mismatches > 0 || missing.is_some() && !args.follow))
 }
@@ -358,7 +383,11 @@ fn resume(args: &Backup, from: &Dirs, to: &Dirs, manifest: &Manifest) -> Result<
     let manifest_zxid = manifest.zxid()?;
     if copied.zxid < manifest_zxid {
         let why = "the backup is damaged: it ends before the transaction in its manifest";
-        return Err(Failure::new(format!("{}: {why} ({} before {manifest_zxid})", args.backup.display(), copied.zxid)));
+        return Err(Failure::new(format!(
+            "{}: {why} ({} before {manifest_zxid})",
+            args.destination().display(),
+            copied.zxid
+        )));
     }
     super::restore::verify_digest(manifest, &copied)?;
     copied.repair_end()?;
@@ -417,7 +446,13 @@ fn print_result(
 }
 
 /// Copies new transactions at each interval, until a signal arrives. The backup is consistent after each round.
-fn follow(args: &Backup, from: &Dirs, copied: &mut HistoryCopy, out: &mut Output) -> Result<(), Failure> {
+fn follow(
+    args: &Backup,
+    from: &Dirs,
+    reserve: &Reserve<'_>,
+    copied: &mut HistoryCopy,
+    out: &mut Output,
+) -> Result<(), Failure> {
     let stop = on_signal()?;
     let interval = Duration::from_secs_f64(args.interval);
     let (mut manifest, mut checked, mut last_error) = (None, None, String::new());
@@ -436,14 +471,17 @@ fn follow(args: &Backup, from: &Dirs, copied: &mut HistoryCopy, out: &mut Output
         };
         let is_unchanged =
             checked.as_ref() == Some(&target.source) && target.zxid.min(target.source.logged()) <= Some(copied.zxid);
+        if !is_unchanged {
+            reserve.ensure(Some(copied.zxid), None)?;
+        }
         if !is_unchanged && target.continue_copy(args, from, copied)? > 0 {
-            manifest = Some(write_manifest(copied, from, &args.backup)?);
+            manifest = Some(write_manifest(copied, from, args.destination())?);
         }
         record_success(args, &target, copied)?;
         checked = Some(target.source);
     }
     match manifest {
-        Some(manifest) => print_result(args, &args.backup, &manifest, copied.differences(), out),
+        Some(manifest) => print_result(args, args.destination(), &manifest, copied.differences(), out),
         None => Ok(()),
     }
 }

@@ -294,7 +294,7 @@ fn copy_file(source: &Path, target: &Path) -> Result<(), Failure> {
     let mut temporary = target.as_os_str().to_owned();
     temporary.push(".tmp");
     let temporary = PathBuf::from(temporary);
-    let mut output = BufWriter::new(File::create(&temporary).map_err(writing)?);
+    let mut output = BufWriter::new(RealDisk.create(&temporary).map_err(writing)?);
     let mut input = BufReader::with_capacity(1 << 20, input);
     let mut buffer = vec![0; 1 << 20];
     loop {

@@ -11,6 +11,7 @@ use super::copy::{ExpectedSnapshots, HistoryCopy};
 use super::destination::Destination;
 use super::log_end::{end_of, end_of_live_copy};
 use super::manifest::Manifest;
+use crate::commands::tools::installation::{default_config, names_config, parse_path};
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
 use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::config::{Config, SystemProperties};
@@ -31,6 +32,8 @@ pub struct RestoreArgs {
     backup: PathBuf,
     /// The data directory to create (dataDir), or a zoo.cfg that names dataDir and dataLogDir. They must not contain
     /// data, except with --replace.
+    /// Default: the installed zoo.cfg.
+    #[arg(default_value_os_t = default_config(), hide_default_value = true, value_parser = parse_path)]
     dir: PathBuf,
     /// The directory for the restored transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
@@ -60,7 +63,8 @@ pub struct RestoreArgs {
 
 /// Runs the command. The exit code is 1 on a digest mismatch.
 pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
-    let (data_dir, log_dir) = if args.dir.is_file() { configured_dirs(&args.dir)? } else { (args.dir.clone(), None) };
+    let (data_dir, log_dir) =
+        if names_config(&args.dir) { configured_dirs(&args.dir)? } else { (args.dir.clone(), None) };
     let to = Dirs::new(&data_dir, args.log_dir.as_deref().or(log_dir.as_deref()));
     let replaced = args.replace.then(|| config_to_replace(&args.dir)).transpose()?;
     // Reading a large source takes long, so servers are kept out first.

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::commands::tools::output::Failure;
+use crate::commands::tools::output::{Failure, print_diagnostic};
 use crate::commands::tools::unreadable;
 use crate::disk::{Dirs, Disk, FolderLock, RealDisk, StoreError};
 
@@ -47,10 +47,28 @@ impl Series {
     /// Removes the oldest backups until `keep` are left. `added` stays, even if the clock has gone back.
     pub fn prune(&self, added: &Path, keep: usize) -> Result<(), Failure> {
         for old in list(&self.dir)?.iter().rev().filter(|path| *path != added).skip(keep - 1) {
-            self.rename(old, &self.unfinished())?;
-            self.remove_unfinished()?;
+            self.remove(old)?;
         }
         Ok(())
+    }
+
+    /// The backups that may give way to a new one, oldest first.
+    pub fn all_but_newest(&self) -> Result<Vec<PathBuf>, Failure> {
+        let mut backups = list(&self.dir)?;
+        backups.pop();
+        backups.retain(|backup| RealDisk.check_writable(backup).is_ok());
+        Ok(backups)
+    }
+
+    /// Removes a backup, unless it belongs to another user.
+    pub fn remove(&self, backup: &Path) -> Result<(), StoreError> {
+        if let Err(error) = RealDisk.check_writable(backup) {
+            print_diagnostic(&format!("{}: this user cannot remove the old backup: {error}", backup.display()));
+            return Ok(());
+        }
+
+        self.rename(backup, &self.unfinished())?;
+        self.remove_unfinished()
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), StoreError> {
@@ -62,6 +80,13 @@ impl Series {
         let path = self.unfinished();
         match fs::remove_dir_all(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            // The remains of another user's run must not end all backups.
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                let aside = self.dir.join(format!("abandoned-{}", jiff::Timestamp::now().strftime(NAME_FORMAT)));
+                self.rename(&path, &aside)?;
+                print_diagnostic(&format!("{}: remove this incomplete backup as root: {error}", aside.display()));
+                Ok(())
+            }
             removed => removed.map_err(StoreError::io(&path, "remove the directory")),
         }
     }

@@ -7,13 +7,11 @@ use clap::Args;
 
 use crate::commands::tools::backup::{ExpectedSnapshots, end_of};
 use crate::commands::tools::output::{Failure, bar, parse_time};
-use crate::commands::tools::{path_exists, refuse_without_log, resolve_dirs};
+use crate::commands::tools::{installation, path_exists, refuse_without_log, resolve_dirs};
 use crate::disk::{Dirs, LogReader, ReadOptions, RealDisk, StoreError};
 use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{OpCode, Zxid, path};
 
-/// Where the packages keep `zoo.cfg`.
-const CONFIGURATION_DIRS: [&str; 2] = ["/etc/zookeeper", "/etc/zookeeper/conf"];
 /// Transactions between two updates of the progress bar.
 const PROGRESS_INTERVAL: u64 = 4096;
 
@@ -24,8 +22,8 @@ pub(super) struct Source {
     /// The znode, such as /app.
     #[arg(value_parser = parse_path)]
     pub path: String,
-    /// A data directory, a backup, or a zoo.cfg. The server may be running [default: zoo.cfg in $ZOOCFGDIR or
-    /// /etc/zookeeper]
+    /// A data directory, a backup, or a zoo.cfg. The server may be running [default: the installed zoo.cfg]
+    #[arg(value_parser = installation::parse_path)]
     source: Option<PathBuf>,
     /// The directory of the transaction logs, if it is separate (dataLogDir).
     #[arg(long, value_name = "DIR")]
@@ -34,9 +32,8 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn dirs(&self) -> Result<Dirs, Failure> {
-        let defaults = std::env::var_os("ZOOCFGDIR").map(PathBuf::from).into_iter();
-        let mut defaults = defaults.chain(CONFIGURATION_DIRS.map(PathBuf::from)).map(|dir| dir.join("zoo.cfg"));
-        let source = self.source.clone().or_else(|| defaults.find(|file| file.is_file())).ok_or_else(|| {
+        let installed = || Some(installation::default_config()).filter(|file| file.is_file());
+        let source = self.source.clone().or_else(installed).ok_or_else(|| {
             Failure::new(
                 "there is no /etc/zookeeper/zoo.cfg: name a data directory, a backup or a zoo.cfg after the znode",
             )

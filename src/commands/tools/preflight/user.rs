@@ -1,5 +1,8 @@
 //! The user as which the server will run. When root runs `check`, files are opened with that user's permissions.
 
+use crate::commands::tools::installation::unit_user;
+use crate::commands::tools::log_check::{Finding, Level};
+use crate::disk::{Dirs, Disk, RealDisk};
 use crate::os::platform;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -17,10 +20,17 @@ pub(super) struct User {
 }
 
 /// Runs `id`, because a static binary cannot use the system's name services.
-fn ids(flag: &str, user: &str) -> Option<Vec<u32>> {
+fn id(flag: &str, user: &str) -> Option<String> {
     let output = Command::new("id").args([flag, "--", user]).output().ok().filter(|it| it.status.success())?;
-    let ids: Option<Vec<_>> =
-        String::from_utf8_lossy(&output.stdout).split_whitespace().map(|id| id.parse().ok()).collect();
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+fn name_of(user: u32) -> String {
+    id("-un", &user.to_string()).unwrap_or_else(|| user.to_string())
+}
+
+fn ids(flag: &str, user: &str) -> Option<Vec<u32>> {
+    let ids: Option<Vec<_>> = id(flag, user)?.split_whitespace().map(|id| id.parse().ok()).collect();
     ids.filter(|ids| !ids.is_empty())
 }
 
@@ -35,8 +45,12 @@ impl User {
         User::look_up(name).or_else(number).ok_or_else(|| "there is no such user".into())
     }
 
-    /// The owner of the data directory. If that is root or missing, the service's user for the service's configuration.
+    /// For the service's configuration, the user of the installed unit. Otherwise the owner of the data directory.
     pub fn of_server(data_dir: &Path, is_service: bool) -> Option<User> {
+        if let Some(user) = is_service.then(unit_user).flatten().and_then(|name| User::parse(&name).ok()) {
+            return Some(user);
+        }
+
         match data_dir.metadata().ok().filter(|dir| dir.uid() != 0) {
             Some(dir) if dir.uid() == rustix::process::geteuid().as_raw() => None,
             Some(dir) => {
@@ -44,6 +58,28 @@ impl User {
             }
             None => is_service.then(|| User::look_up(SERVICE_USER))?,
         }
+    }
+
+    /// Says what to do if this user cannot write a data directory that belongs to another.
+    pub fn lacks_access(&self, dirs: &Dirs) -> Option<Finding> {
+        [&dirs.snapshots, &dirs.logs].into_iter().find_map(|dir| {
+            let (dir, found) = dir.ancestors().take(2).find_map(|dir| Some((dir, dir.metadata().ok()?)))?;
+            if found.uid() == self.id || self.run(|| RealDisk.check_writable(dir)).ok()?.is_ok() {
+                return None;
+            }
+
+            let (owner, own) = (name_of(found.uid()), name_of(self.id));
+            let text = format!("{} belongs to {owner}, and the server's user {own} cannot write it", dir.display());
+            let remedy = match found.uid() {
+                0 => format!("Stop the old server, and give dataDir and dataLogDir to {own} with `chown -R`"),
+                _ => format!(
+                    "Run the server as the owner: with `systemctl edit oxkeeper`, add User={owner} and Group={} under \
+                     [Service], and do the same for oxkeeper-backup",
+                    found.gid()
+                ),
+            };
+            Some(Finding::new(Level::Risk, text).remedy(remedy))
+        })
     }
 
     /// Runs `work` on a thread with this user's permissions. Fails unless the caller is root.

@@ -34,7 +34,8 @@ pub enum Command {
 /// Arguments of `dump`.
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// The snapshot file.
+    /// The snapshot file, or a zoo.cfg for its newest snapshot.
+    #[arg(value_parser = parse_snapshot)]
     file: PathBuf,
     /// Print the data of each znode, in base64.
     #[arg(short = 'd', long)]
@@ -47,11 +48,24 @@ pub struct Dump {
 /// Arguments of `json`.
 #[derive(Debug, Args)]
 pub struct OneFile {
-    /// The snapshot file.
+    /// The snapshot file, or a zoo.cfg for its newest snapshot.
+    #[arg(value_parser = parse_snapshot)]
     file: PathBuf,
     /// Has no effect: the output is always JSON.
     #[arg(long = "json", id = "json")]
     _json: bool,
+}
+
+fn parse_snapshot(text: &str) -> Result<PathBuf, String> {
+    let path = super::installation::parse_path(text)?;
+    if !super::is_config(&path) {
+        return Ok(path);
+    }
+
+    let dirs = super::resolve_dirs(&path, None).map_err(|failure| failure.text)?;
+    let snapshots = dirs.list_snapshots(&RealDisk).map_err(|error| error.to_string())?;
+    let newest = snapshots.first().ok_or_else(|| format!("{}: there is no snapshot", dirs.snapshots.display()))?;
+    Ok(dirs.snapshots.join(&newest.name))
 }
 
 /// Runs a command; the result is the exit code.

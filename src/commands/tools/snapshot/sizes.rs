@@ -17,7 +17,8 @@ use crate::wire::proto::{Zxid, acl::Acl, txn::TxnDigest, txn::TxnRecord};
 /// Arguments of `stats`.
 #[derive(Debug, Args)]
 pub struct Stats {
-    /// The snapshot file.
+    /// The snapshot file, or a zoo.cfg for its newest snapshot.
+    #[arg(value_parser = super::parse_snapshot)]
     file: PathBuf,
     /// Path of the subtree to print.
     #[arg(default_value = "/")]

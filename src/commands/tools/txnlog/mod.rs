@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 
 use super::output::{Failure, Output, bar, print_diagnostic};
 use super::parse_zxid;
+use crate::commands::tools::installation::parse_path;
 use crate::disk::{Dirs, Frame, HeaderFound, LogHeader, LogScan, RealDisk, ScanEnd, folder_of};
 use crate::wire::jute::DecodeError;
 use crate::wire::proto::Zxid;
@@ -48,7 +49,8 @@ pub struct Dump {
 /// Arguments of `range`.
 #[derive(Debug, Args)]
 pub struct Range {
-    /// A log file, or a directory: dataDir, dataLogDir or version-2.
+    /// A log file, a zoo.cfg, or a directory: dataDir, dataLogDir or version-2.
+    #[arg(value_parser = parse_path)]
     path: PathBuf,
     /// The first zxid, such as 0x1f or 31.
     #[arg(value_parser = parse_zxid)]
@@ -222,9 +224,13 @@ fn zxid_of(body: &[u8]) -> Option<Zxid> {
     body.get(12..20)?.first_chunk().map(|bytes| Zxid(i64::from_be_bytes(*bytes)))
 }
 
-/// The file itself, or the logs of a directory, oldest first.
+fn names_all_logs(path: &Path) -> bool {
+    path.is_dir() || super::is_config(path)
+}
+
+/// The file itself, or the logs of a directory or a zoo.cfg, oldest first.
 fn logs_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
-    if !path.is_dir() {
+    if !names_all_logs(path) {
         return Ok(vec![path.to_owned()]);
     }
     let dirs = super::resolve_dirs(path, None)?;

@@ -6,15 +6,17 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use super::logs_of;
+use super::{logs_of, names_all_logs};
+use crate::commands::tools::installation::{default_config, parse_path};
 use crate::commands::tools::log_check::{self, Level};
 use crate::commands::tools::output::{Failure, Output};
 
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct Verify {
-    /// Log files, or directories: dataDir, dataLogDir or version-2.
-    #[arg(required = true)]
+    /// Log files, a zoo.cfg, or directories: dataDir, dataLogDir or version-2.
+    /// Default: the installed zoo.cfg.
+    #[arg(default_values_os_t = [default_config()], hide_default_value = true, value_parser = parse_path)]
     paths: Vec<PathBuf>,
     /// Print one JSON object for all files.
     #[arg(long)]
@@ -25,7 +27,7 @@ pub struct Verify {
 pub fn run(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
     let mut reports = Vec::new();
     for path in &args.paths {
-        reports.extend(log_check::logs(&logs_of(path).map_err(Failure::at_risk)?, path.is_dir()));
+        reports.extend(log_check::logs(&logs_of(path).map_err(Failure::at_risk)?, names_all_logs(path)));
     }
     let level = reports.iter().map(log_check::LogReport::level).max().unwrap_or(Level::Fine);
     if args.json {

@@ -1,13 +1,16 @@
-//! Direct I/O, holes and fsync.
+//! Direct I/O, holes, leases and fsync.
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// The `statfs(2)` types of the file systems whose direct writes are known to be durable.
+// The `statfs(2)` types of file systems.
 const EXT4: u64 = 0xEF53;
 const XFS: u64 = 0x5846_5342;
+const BTRFS: u64 = 0x9123_683E;
+const TMPFS: u64 = 0x0102_1994;
 
 pub fn open_uncached(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits() as i32).open(path)
@@ -45,4 +48,25 @@ pub fn sync_all(file: &File) -> io::Result<()> {
 /// Whether the entries of this canonical directory may stand for open descriptors.
 pub fn has_descriptors(dir: &Path) -> bool {
     dir.starts_with("/proc") || dir.starts_with("/dev/fd")
+}
+
+/// A local file system refuses a read lease while the file is open for writing. Network file systems also refuse it for
+/// other reasons, so they are not asked.
+#[expect(unsafe_code)]
+pub(super) fn refuses_read_lease(path: &Path) -> bool {
+    const F_SETSIG: libc::c_int = 10;
+
+    let Ok(file) = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path) else { return false };
+    if !rustix::fs::fstatfs(&file).is_ok_and(|found| matches!(found.f_type as u64, EXT4 | XFS | BTRFS | TMPFS)) {
+        return false;
+    }
+
+    // SAFETY: the descriptor is open, and both commands take an integer.
+    let set = |command, value: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, value) } == 0;
+    // A writer that arrives during the lease raises a signal. SIGURG is ignored, whereas SIGIO would end this process.
+    if !set(F_SETSIG, libc::SIGURG) {
+        return false;
+    }
+    // Closing the file ends the lease.
+    !set(libc::F_SETLEASE, libc::F_RDLCK) && io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock
 }

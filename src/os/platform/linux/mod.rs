@@ -3,6 +3,7 @@
 mod control;
 mod files;
 mod memory;
+mod mounts;
 mod processes;
 mod sockets;
 mod usage;

@@ -4,11 +4,11 @@ use crate::os::platform::{identity, small_file};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Whether a process has the effective user id 0. The owner of its /proc entries does not tell, because root also owns
-/// those of a process that cannot be dumped.
-pub fn runs_as_root(pid: u32) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    status.lines().find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().nth(1)) == Some("0")
+/// The effective user id of a process. The owner of its /proc entries does not tell, because root also owns those of a
+/// process that cannot be dumped.
+pub fn user_of(pid: u32) -> Option<u32> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().nth(1))?.parse().ok()
 }
 
 /// The process that listens on a TCP port, if this user may inspect it.
@@ -52,12 +52,26 @@ pub fn environment(pid: u32) -> Vec<String> {
     String::from_utf8_lossy(&entries).split('\0').map(str::to_owned).collect()
 }
 
-/// Resolves a path against the root and the working directory of a process.
-pub fn path_as_seen_by(pid: u32, path: &str) -> PathBuf {
-    match path.strip_prefix('/') {
-        Some(path) => Path::new(&format!("/proc/{pid}/root")).join(path),
-        None => Path::new(&format!("/proc/{pid}/cwd")).join(path),
+/// The path under which this process finds what another one calls `path`. `None` if this user cannot tell.
+pub fn path_as_seen_by(pid: u32, path: &str) -> Option<PathBuf> {
+    let is_absolute = path.starts_with('/');
+    let base = PathBuf::from(format!("/proc/{pid}/{}", if is_absolute { "root" } else { "cwd" }));
+    if base.exists() {
+        return Some(base.join(path.trim_start_matches('/')));
     }
+
+    // These links are closed to other users, but the mount table is public.
+    let theirs = fs::read_to_string(format!("/proc/{pid}/mountinfo")).ok().filter(|_| is_absolute)?;
+    let ours = fs::read_to_string("/proc/self/mountinfo").ok()?;
+    super::mounts::translate(Path::new(path), &theirs, &ours)
+}
+
+/// Whether the kernel says that another process has this file open for writing, even one in another container. It tells
+/// only the file's owner and root.
+pub fn has_other_writer(path: &Path) -> bool {
+    let is_own = || open_file(path.parent().as_slice(), std::process::id()).is_some();
+    let can_see_own = Path::new("/proc/self/fd").exists();
+    can_see_own && !is_own() && super::files::refuses_read_lease(path)
 }
 
 /// Another process that has a file in one of the directories open for writing, and that file.

@@ -1,12 +1,18 @@
 //! The CPU time, memory and descriptors of a process, from `/proc`.
 
 use super::memory::kilobytes;
-use crate::os::platform::{Sample, Usage};
+use crate::os::platform::{Memory, Sample, Usage};
 use std::collections::BTreeMap;
 use std::{fs, io};
 
 /// Clock ticks of `/proc` per second: fixed for user space by the kernel's interface.
 const TICKS_PER_SECOND: u64 = 100;
+
+/// The memory limit of this process, if that is less than the machine has.
+pub fn imposed_memory_limit() -> Option<u64> {
+    let machine = kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
+    Memory::of_this_process().limit.filter(|limit| *limit < machine)
+}
 
 pub fn usage() -> Usage {
     let read = |name: &str| std::fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();

@@ -35,14 +35,20 @@ pub fn environment(pid: u32) -> Vec<String> {
     inspect(pid, Details::nothing().with_environ(Always), |process| strings(process.environ())).unwrap_or_default()
 }
 
-pub fn runs_as_root(pid: u32) -> bool {
-    let is_root = |process: &Process| process.effective_user_id().is_some_and(|user| **user == 0);
-    inspect(pid, Details::nothing().with_user(Always), is_root).unwrap_or(false)
+pub fn user_of(pid: u32) -> Option<u32> {
+    inspect(pid, Details::nothing().with_user(Always), |process| process.effective_user_id().map(|user| **user))?
 }
 
-pub fn path_as_seen_by(pid: u32, path: &str) -> PathBuf {
-    let dir = inspect(pid, Details::nothing().with_cwd(Always), |process| process.cwd().map(Path::to_owned));
-    dir.flatten().unwrap_or_else(|| "/".into()).join(path)
+pub fn path_as_seen_by(pid: u32, path: &str) -> Option<PathBuf> {
+    if path.starts_with('/') {
+        return Some(path.into());
+    }
+    inspect(pid, Details::nothing().with_cwd(Always), |process| process.cwd().map(|dir| dir.join(path)))?
+}
+
+/// macOS grants leases only to entitled programs.
+pub fn has_other_writer(_path: &Path) -> bool {
+    false
 }
 
 pub fn listener(port: u16) -> Option<u32> {

@@ -39,6 +39,11 @@ pub fn resident_bytes() -> Option<u64> {
     task(std::process::id()).ok().map(|task| task.pti_resident_size)
 }
 
+/// macOS has no cgroups.
+pub fn imposed_memory_limit() -> Option<u64> {
+    None
+}
+
 pub fn open_fds() -> u64 {
     std::fs::read_dir("/dev/fd").map_or(0, |entries| entries.count() as u64)
 }

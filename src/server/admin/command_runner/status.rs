@@ -3,6 +3,7 @@
 use super::CommandRunner;
 use crate::member::{Contacts, Member, Mode};
 use crate::server::admin::health::HealthView;
+use crate::server::admin::memory_watch;
 use crate::survey::{BRIEF_FIELD, DiskSpace, FINDINGS_FIELD, Peer, PeerView, Report, Role};
 use crate::telemetry::admin::version;
 
@@ -46,6 +47,8 @@ impl CommandRunner {
             disk: disks.min_by_key(|disk| disk.free_percent()),
             membership: configuration.as_ref().map(|known| known.active.to_string()),
             is_reconfiguring: configuration.is_some_and(|known| known.proposed.is_some()),
+            resources: Some(memory_watch::resources(self.monitor.memory_budget)),
+            digest_counts: Some(driver.tree.read(|tree| tree.digest_counts())),
             ..brief
         }
     }

@@ -2,8 +2,9 @@
 //! hung disk. Must not block: it runs on the admin server's thread.
 
 use super::Shared;
+use crate::os::systemd;
 use crate::server::driver::{Driver, Vitals};
-use crate::server::locked;
+use crate::server::{ServerError, locked, thread};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot::{self, Receiver};
@@ -72,21 +73,49 @@ impl PendingChecks {
 
 /// Keeps [`Shared::stuck`] up to date, once the data is loaded.
 pub(super) async fn watch(shared: Arc<Shared>) {
-    let (mut checks, mut misses) = (PendingChecks::default(), Misses::default());
-    loop {
-        let running = shared.running.get().inspect(|running| checks.send(&running.driver));
-        tokio::time::sleep(ROUND).await;
-        if running.is_none() {
-            continue;
-        }
-        let (vitals, have_reactors_answered) = checks.responses();
-        let stuck = misses.count(vitals, have_reactors_answered);
+    let report = |stuck| {
         let before = std::mem::replace(&mut *locked(&shared.stuck), stuck);
         match (before, stuck) {
             (None, Some(what)) => tracing::error!("/livez fails: {what}; restart this server"),
             (Some(_), None) => tracing::warn!("/livez succeeds again"),
             _ => {}
         }
+    };
+
+    loop {
+        match shared.running.get() {
+            Some(running) => return check_rounds(&running.driver, report).await,
+            None => tokio::time::sleep(ROUND).await,
+        }
+    }
+}
+
+/// Runs the same checks for systemd's watchdog, if there is one. It must also work without the admin server.
+pub(in crate::server) fn inform_watchdog(driver: Arc<Driver>) -> Result<(), ServerError> {
+    if !systemd::has_watchdog() {
+        return Ok(());
+    }
+
+    let report = |stuck: Option<&'static str>| {
+        let was_stuck = systemd::set_stuck(stuck.is_some());
+        if let Some(what) = stuck.filter(|_| !was_stuck) {
+            tracing::error!("{what}; systemd's watchdog will restart this server");
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let runtime = runtime.map_err(|error| ServerError::System { what: "runtime", error })?;
+    thread("liveness".into(), move || runtime.block_on(check_rounds(&driver, report))).map(drop)
+}
+
+/// Reports what is stuck after each round, for ever.
+async fn check_rounds(driver: &Arc<Driver>, report: impl Fn(Option<&'static str>)) {
+    let (mut checks, mut misses) = (PendingChecks::default(), Misses::default());
+    loop {
+        checks.send(driver);
+        tokio::time::sleep(ROUND).await;
+
+        let (vitals, have_reactors_answered) = checks.responses();
+        report(misses.count(vitals, have_reactors_answered));
     }
 }
 

@@ -25,6 +25,7 @@ mod tests;
 
 pub use address::Refused as AdminRefused;
 pub use history::Row;
+pub(in crate::server) use liveness::inform_watchdog;
 pub(in crate::server) use probes::serve_probes;
 
 use super::HttpEndpoint;

@@ -3,14 +3,17 @@
 //! algorithm.
 
 use super::{HostPort, Shared, bracketed, invalid};
+use crate::config::Config;
 use crate::consensus::election::Greeting;
+use crate::consensus::zab::ServerId;
 use crate::os::log_limit::LogLimit;
 use crate::os::platform;
 use crate::os::resolver;
 use crate::security::tls::HANDSHAKE;
-use crate::server::net::addresses::bind;
+use crate::server::net::addresses::{bind, socket_at};
 use crate::server::net::named_port;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
+use crate::server::peers::address_book::AddressBook;
 use crate::server::peers::ports;
 use crate::server::{ServerError, locked, thread};
 use crate::telemetry::log_output;
@@ -25,6 +28,48 @@ const BIND_ATTEMPTS: u32 = 3;
 /// The exit code of the Java server when it cannot listen for other members (`ExitCode.UNABLE_TO_BIND_QUORUM_PORT`).
 const UNABLE_TO_BIND: i32 = 14;
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// Why this member can bind none of its election addresses. A host name that is unknown or stale is no obstacle, because
+/// the listener waits for it.
+pub(in crate::server) fn election_port_obstacle(config: &Config) -> Option<(HostPort, io::Error)> {
+    let me = config.more.my_id.filter(|_| config.is_quorum())?;
+    let mut obstacle = None;
+
+    for (host, port) in ports::election(config, &AddressBook::new(config, me)) {
+        let found = resolver::look_up_quickly(if host.is_empty() { "0.0.0.0" } else { &host }, port);
+        let errors: Option<Vec<_>> = found.into_iter().map(|address| socket_at(address).err()).collect();
+        let error = errors?.into_iter().find(|error| !(is_foreign(error) && is_name(&host)))?;
+        obstacle = Some(((host, port), error));
+    }
+    obstacle
+}
+
+/// Waits for the election port as long as a listener would, and ends the process in the same way.
+pub(in crate::server) fn await_election_port(config: &Config) {
+    let attempts = u32::try_from(config.election_port_bind_retry).unwrap_or(BIND_ATTEMPTS);
+    let warnings = LogLimit::<()>::default();
+
+    for attempt in 1.. {
+        let Some(((address, error), me)) = election_port_obstacle(config).zip(config.more.my_id) else { return };
+        if attempt == attempts {
+            report_failure(&address, me, &error);
+            log_output::exit(UNABLE_TO_BIND);
+        }
+        if warnings.allows(()) {
+            tracing::warn!(address = bracketed(&address), %error, "cannot listen on the election port; retrying");
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+fn report_failure(address: &HostPort, me: ServerId, error: &io::Error) {
+    tracing::error!(
+        address = bracketed(address),
+        %error,
+        "cannot listen on the election address of server.{me}: check that the address belongs to this host, that myid is \
+         correct, and that no other process uses the port"
+    );
+}
 
 /// The listeners of this server.
 #[derive(Default)]
@@ -49,13 +94,7 @@ impl Listeners {
             let (shared, alive) = (shared.clone(), alive.clone());
             thread("election".into(), move || {
                 let Some(error) = one.run(&shared, &address) else { return };
-                let (address, me) = (bracketed(&address), shared.peers.me);
-                tracing::error!(
-                    address,
-                    %error,
-                    "cannot listen on the election address of server.{me}: check that the address belongs to this host, \
-                     that myid is correct, and that no other process uses the port"
-                );
+                report_failure(&address, shared.peers.me, &error);
                 if alive.fetch_sub(1, Ordering::Relaxed) == 1 {
                     log_output::exit(UNABLE_TO_BIND);
                 }

@@ -7,6 +7,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub(in crate::server) use listen::{await_election_port, election_port_obstacle};
+
 use super::address_book::HostPort;
 use super::handshakes::Handshakes;
 use super::{Peers, millis};

@@ -94,6 +94,7 @@ impl Divergence {
         self.is_mispredicted = difference != 0 && (self.is_mispredicted && is_same_writer || is_new && is_explained());
         self.excused |= self.is_mispredicted;
         self.compare(zxid, logged, tree);
+        tree.count_digest(logged);
     }
 
     /// Whether a Java leader's prediction for this transaction can be off by `difference`. `None` if it has too many

@@ -1,0 +1,92 @@
+//! Finds the installed server: its zoo.cfg, and the user of its systemd unit. Must not depend on a tool.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The path that the manual and the units use.
+const STANDARD_CONFIG: &str = "/etc/zookeeper/zoo.cfg";
+const DEBIAN_CONFIG: &str = "/etc/zookeeper/conf/zoo.cfg";
+const UNIT: &str = "oxkeeper.service";
+/// A file in a later directory replaces one of the same name in an earlier one.
+const UNIT_DIRS: [&str; 3] = ["/usr/lib/systemd/system", "/run/systemd/system", "/etc/systemd/system"];
+
+/// The zoo.cfg of a command that names none.
+pub(super) fn default_config() -> PathBuf {
+    let chosen = std::env::var_os("ZOOCFGDIR").map(|dir| Path::new(&dir).join("zoo.cfg"));
+    chosen.filter(|file| may_exist(file)).unwrap_or_else(installed_config)
+}
+
+/// Parses a path argument. Where the standard zoo.cfg does not exist, its path stands for the installed one.
+pub(super) fn parse_path(text: &str) -> Result<PathBuf, &'static str> {
+    match text {
+        "" => Err("the path is empty"),
+        STANDARD_CONFIG if !may_exist(text.as_ref()) => Ok(installed_config()),
+        _ => Ok(text.into()),
+    }
+}
+
+/// Whether an argument for a directory to create names a configuration file instead, perhaps a missing one.
+pub(super) fn names_config(path: &Path) -> bool {
+    path.is_file() || path.ends_with("zoo.cfg") && !path.is_dir()
+}
+
+fn installed_config() -> PathBuf {
+    let mut candidates = unit_config().into_iter().chain([STANDARD_CONFIG, DEBIAN_CONFIG].map(PathBuf::from));
+    candidates.find(|file| may_exist(file)).unwrap_or_else(|| STANDARD_CONFIG.into())
+}
+
+/// A file that this user cannot reach must cause an error, and not the choice of another server's file.
+fn may_exist(file: &Path) -> bool {
+    file.try_exists().unwrap_or(true)
+}
+
+/// The configuration that the unit starts.
+pub(super) fn unit_config() -> Option<PathBuf> {
+    let command = unit_setting(&UNIT_DIRS, "ExecStart")?;
+    let mut arguments = command.split_whitespace().skip_while(|word| !word.ends_with("oxkeeper")).skip(1);
+    arguments.find(|word| word.starts_with('/')).map(PathBuf::from)
+}
+
+/// The user of the unit, if that is installed.
+pub(super) fn unit_user() -> Option<String> {
+    unit_setting(&UNIT_DIRS, "User").map(|name| if name.is_empty() { "root".into() } else { name })
+}
+
+/// The last value of `key` in the unit and its drop-in files.
+fn unit_setting(dirs: &[impl AsRef<Path>], key: &str) -> Option<String> {
+    let unit = dirs.iter().map(|dir| dir.as_ref().join(UNIT)).rfind(|file| file.exists());
+    let entries = dirs.iter().flat_map(|dir| fs::read_dir(dir.as_ref().join(format!("{UNIT}.d")))).flatten().flatten();
+    let by_name = BTreeMap::from_iter(entries.map(|entry| (entry.file_name(), entry.path())));
+    let drop_ins = by_name.into_values().filter(|file| file.extension().is_some_and(|it| it == "conf"));
+
+    unit.into_iter().chain(drop_ins).rev().find_map(|file| {
+        let text = fs::read_to_string(file).ok()?.replace("\\\n", " ");
+        let (_, value) = text.lines().filter_map(|line| line.split_once('=')).rfind(|(name, _)| name.trim() == key)?;
+        Some(value.trim().to_owned())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn drop_in_files_apply_in_the_order_of_their_names() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        assert_eq!(unit_setting(&dirs, "User"), None);
+
+        for (dir, name, text, expected) in [
+            (0, "", "User=zookeeper\n#User=other", "zookeeper"),
+            (0, ".d/b.conf", "User = kafka", "kafka"),
+            (1, ".d/a.conf", "User=earlier", "kafka"),
+            (1, ".d/c.conf.bak", "User=unused", "kafka"),
+            (1, ".d/b.conf", "", "earlier"),
+        ] {
+            let file = dirs[dir].path().join(format!("{UNIT}{name}"));
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+            assert_eq!(unit_setting(&dirs, "User").unwrap(), expected);
+        }
+    }
+}
