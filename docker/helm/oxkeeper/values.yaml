@@ -50,6 +50,8 @@ backup:
   schedule: "@hourly"
   # The number of backups to keep.
   keep: 24
+  # A run that takes longer is stopped.
+  deadlineSeconds: 7200
   # The default is that of the members. A backup needs memory for up to two trees.
   resources: {}
 

@@ -12,6 +12,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      # A run that hangs would block all later ones.
+      activeDeadlineSeconds: {{ .Values.backup.deadlineSeconds | default 7200 | int }}
       template:
         metadata: {{- include "oxkeeper.jobMetadata" . | nindent 10 }}
         spec:
