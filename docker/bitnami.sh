@@ -23,10 +23,13 @@ KNOWN_VARIABLES=(
     ZOO_{,TLS_,PROMETHEUS_METRICS_}PORT_NUMBER ZOO_{,QUORUM_}SERVER_{USERS,PASSWORDS} ZOO_{CLIENT,QUORUM_LEARNER}_{USER,PASSWORD}
     ZOO_TLS_{CLIENT,QUORUM}_{KEY,TRUST}STORE_{FILE,TYPE,PASSWORD} ZOO_TLS_{,QUORUM_}CLIENT_AUTH
     ZOO_{SERVERS,REPLICAS,SERVICE,TICK_TIME,INIT_LIMIT,SYNC_LIMIT,MAX_CLIENT_CNXNS,STANDALONE_ENABLED,4LW_COMMANDS_WHITELIST}
-    ZOO_{CONF,DATA,DATA_LOG,LOG}_DIR ZOO_NOEXEC ZOO_DATADIR_AUTOCREATE_DISABLE JVMFLAGS
+    ZOO_{CONF,DATA,DATA_LOG,LOG}_DIR ZOO_NOEXEC ZOO_DATADIR_AUTOCREATE_DISABLE JVMFLAGS ALLOW_{ANONYMOUS_LOGIN,EMPTY_PASSWORD}
 )
 
 is_on() { [ "${!1:-}" = true ]; }
+
+# Bitnami's image needs one of these to start, so they select its defaults.
+has_bitnami_defaults() { [ -n "${ALLOW_ANONYMOUS_LOGIN:-}${ALLOW_EMPTY_PASSWORD:-}${ZOO_ENABLE_AUTH:-}" ]; }
 
 # bitnami_environment: sets the official image's variables. It runs again after root has dropped its privileges.
 bitnami_environment() {
@@ -50,14 +53,46 @@ bitnami_environment() {
         official="${BITNAMI_ALIASES[$name]}" value="${!name:-}"
         [ -z "$value" ] || export "$official=${!official:-${value,,}}"
     done
-    # Bitnami's image needs one of these to start, so they select its defaults.
-    if [ -n "${ALLOW_ANONYMOUS_LOGIN:-}${ALLOW_EMPTY_PASSWORD:-}${ZOO_ENABLE_AUTH:-}" ]; then
-        : "${ZOO_INIT_LIMIT:=10}" "${ZOO_SYNC_LIMIT:=5}" "${ZOO_4LW_COMMANDS_WHITELIST:=srvr,mntr}"
+    case "${OXKEEPER_LOG:-}" in
+        all) OXKEEPER_LOG=trace ;;
+        fatal) OXKEEPER_LOG=error ;;
+    esac
+
+    if has_bitnami_defaults; then
+        : "${ZOO_INIT_LIMIT:=10}" "${ZOO_SYNC_LIMIT:=5}" "${ZOO_4LW_COMMANDS_WHITELIST:=srvr,mntr}" "${ZOO_ADMINSERVER_ENABLED:=false}"
     fi
     if [ -d /bitnami ] && [ "$ZOO_DATA_DIR" = /data ] && [ ! -d /data/version-2 ]; then
         ZOO_DATA_DIR=/bitnami/zookeeper/data
-        [ "$ZOO_DATA_LOG_DIR" != /datalog ] || ZOO_DATA_LOG_DIR="$ZOO_DATA_DIR"
+        [ "$ZOO_DATA_LOG_DIR" != /datalog ] || choose_log_dir
     fi
+}
+
+has_logs() { [ -n "$(find -H "$1/version-2" -maxdepth 1 -name 'log.*' -print -quit 2>/dev/null)" ]; }
+
+# choose_log_dir: /datalog is also this image's default, so only the files show whether the operator has chosen it.
+choose_log_dir() {
+    if [ -d /datalog/version-2 ] && ! has_logs "$ZOO_DATA_DIR"; then return; fi
+
+    ZOO_DATA_LOG_DIR="$ZOO_DATA_DIR"
+    if has_logs /datalog; then
+        echo "entrypoint: WARNING: the transaction logs in /datalog are not read, because $ZOO_DATA_DIR has logs too" >&2
+    fi
+}
+
+# bitnami_defaults: the lines of zoo.cfg in which Bitnami's defaults differ from the server's.
+bitnami_defaults() {
+    has_bitnami_defaults || return 0
+    [ -n "${ZOO_ADMIN_SERVER_ADDRESS:-}" ] || echo admin.serverAddress=127.0.0.1
+    [ -n "${ZOO_MAX_SESSION_TIMEOUT:-}" ] || echo maxSessionTimeout=40000
+    echo electionPortBindRetry=0
+}
+
+# is_bitnami_standalone: Bitnami's image ignores a list of one server, whatever its form and the server id are.
+is_bitnami_standalone() {
+    local servers
+    has_bitnami_defaults || [ -n "${ZOO_SERVER_ID:-}" ] || return 1
+    IFS=$',; \t\n' read -r -d '' -a servers <<<"${ZOO_SERVERS:-}" || true
+    [[ ${#servers[@]} -le 1 && -z ${ZOO_REPLICAS:-} && ${ZOO_STANDALONE_ENABLED:-true} = true ]]
 }
 
 # bitnami_members: the server lines for a ZOO_SERVERS of the form host:2888:3888[:observer][::id],...

@@ -19,7 +19,7 @@
 #
 # bitnami.sh adds the variables of Bitnami's image.
 #
-# Any user can run this script. As root, it creates the directories, chowns them to the user zookeeper and drops privileges.
+# Any user can run this script. As root, it creates the directories and continues as the owner of the data, by default zookeeper.
 # With a read-only root file system, either /conf or /tmp must be a writable volume (a tmpfs is enough).
 set -euo pipefail
 # Split values at spaces, but do not expand globs: 4lw.commands.whitelist=*
@@ -53,12 +53,17 @@ if [ "${1:-}" = zkServer.sh ] && [ -d "$data" ] && [ ! -d "$logs" ] && logs_are_
 fi
 # New volumes are owned by root.
 if [ "${1:-}" = zkServer.sh ] && [ "$(id -u)" = 0 ] && id zookeeper >/dev/null 2>&1; then
-    find "${folders[@]}" \! -user zookeeper -exec chown zookeeper '{}' + 2>/dev/null || true
+    user="$(id -u zookeeper)" groups=(--regid=zookeeper --clear-groups)
+    # The data keeps its owner, so that the previous image can use it again. Group 0 may write this image's directories.
+    if owner="$(stat -L -c %u "$data" 2>/dev/null)" && [ "$owner" != 0 ] && [ "$owner" != "$user" ]; then
+        user="$owner" groups=(--regid="$(stat -L -c %g "$data")" --groups=0)
+    fi
+    find "${folders[@]}" \! -uid "$user" -exec chown "$user" '{}' + 2>/dev/null || true
     # A mounted configuration may belong to the host, so keep its owner.
-    [ -f "$ZOO_CONF_DIR/zoo.cfg" ] || chown zookeeper "$ZOO_CONF_DIR" 2>/dev/null || true
-    as_zookeeper=(setpriv --reuid=zookeeper --regid=zookeeper --clear-groups)
-    "${as_zookeeper[@]}" find "$ZOO_CONF_DIR" -type f \! -readable -exec echo "entrypoint: the user zookeeper cannot read" '{}' ';' >&2 || true
-    exec "${as_zookeeper[@]}" "$0" "$@"
+    [ -f "$ZOO_CONF_DIR/zoo.cfg" ] || chown "$user" "$ZOO_CONF_DIR" 2>/dev/null || true
+    as_user=(setpriv --reuid="$user" "${groups[@]}")
+    "${as_user[@]}" find "$ZOO_CONF_DIR" -type f \! -readable -exec echo "entrypoint: user $user cannot read" '{}' ';' >&2 || true
+    exec "${as_user[@]}" "$0" "$@"
 fi
 
 host="${HOSTNAME:-$(uname -n)}"
@@ -74,7 +79,9 @@ fi
 # members: prints the server.N lines.
 members() {
     local id domain
-    if [[ ${ZOO_SERVERS:-} =~ ^[^=]+$ ]]; then
+    if is_bitnami_standalone; then
+        echo "clientPort=${ZOO_PORT_NUMBER:-2181}"
+    elif [[ ${ZOO_SERVERS:-} =~ ^[^=]+$ ]]; then
         bitnami_members
     elif [ -n "${ZOO_SERVERS:-}" ]; then
         # shellcheck disable=SC2086
@@ -106,6 +113,7 @@ standaloneEnabled=${ZOO_STANDALONE_ENABLED:-true}
 admin.enableServer=${ZOO_ADMINSERVER_ENABLED:-true}
 CFG
     members
+    bitnami_defaults
     bitnami_settings
     [ -z "${ZOO_4LW_COMMANDS_WHITELIST:-}" ] || echo "4lw.commands.whitelist=$ZOO_4LW_COMMANDS_WHITELIST"
     # shellcheck disable=SC2086

@@ -26,6 +26,33 @@ for wrong in ZOO_ENABLE_AUTH=on ZOO_SERVERS=a:2888 ZOO_SERVER_PASSWORDS_FILE="$W
     check "bitnami-refuses-${wrong%%=*}" says 1 "${wrong%%=*}" entry ZOO_ENABLE_AUTH=yes ZOO_SERVER_{USERS,PASSWORDS}=a "$wrong" -- true
 done
 
+# outcome NAME=VALUE...: all that the entry point makes of these variables.
+outcome() (
+    fresh
+    cd "$WORK/box" || exit
+    unset OXKEEPER_LOG JVMFLAGS
+    entry "$@" -- sh -c 'cat conf/*; sed s/^/myid=/ data/myid; env | grep -e ^OXKEEPER_LOG= -e ^JVMFLAGS=' 2>&1
+)
+# shows EXPECTATION TEXT
+shows() {
+    case "$1" in
+        -) ;;
+        !*) [[ $2 == *myid=* ]] && ! grep -qwF -- "${1#!}" <<<"$2" ;;
+        *) grep -qwF -- "$1" <<<"$2" ;;
+    esac
+}
+variable_table() {
+    local name value with without result base="" kept=() code=0
+    while read -r name value with without; do
+        result="$(outcome "${kept[@]}" "${name#+}=$value")"
+        shows "$with" "$result" || { echo "$name=$value: expected $with"; code=1; }
+        shows "$without" "$base" || { echo "without $name: expected $without"; code=1; }
+        [[ $name != +* ]] || { kept+=("${name#+}=$value"); base="$result"; }
+    done < <(grep -v '^#' "$HERE/bitnami-variables.txt")
+    return $code
+}
+check bitnami-variables variable_table
+
 # Two members with SASL and TLS, for clients and between them.
 fresh
 port="$(free_ports 8)" started=()
@@ -52,9 +79,16 @@ for pid in "${started[@]}"; do end_process "$pid"; done
 if [ "$(id -u)" = 0 ] && unshare --mount --uts true; then
     fresh
     mkdir -p "$WORK/box/"{root,bitnami/data/version-2}
-    check bitnami-volume says 0 $'dataDir=/bitnami/zookeeper/data\ndataLogDir=/bitnami/zookeeper/data' \
-        env CONTAINER_USER=0:0 unshare --mount --uts "$COMPAT/release/helm/container" "$WORK/box/root" zk "$DOCKER:/image" \
-        "$WORK/box/conf:/conf" "$WORK/box/bitnami:/bitnami/zookeeper" -- /image/entrypoint.sh cat /conf/zoo.cfg
+    with_volumes() {
+        rm -f "$WORK/box/conf/zoo.cfg"
+        CONTAINER_USER=0:0 unshare --mount --uts "$COMPAT/release/helm/container" "$WORK/box/root" zk "$DOCKER:/image" "$WORK/box/conf:/conf" \
+            "$WORK/box/bitnami:/bitnami/zookeeper" "$WORK/box/datalog:/datalog" -- /image/entrypoint.sh cat /conf/zoo.cfg
+    }
+    check bitnami-volume says 0 $'dataDir=/bitnami/zookeeper/data\ndataLogDir=/bitnami/zookeeper/data' with_volumes
+    install -D /dev/null "$WORK/box/datalog/version-2/log.1"
+    check bitnami-log-volume says 0 dataLogDir=/datalog with_volumes
+    touch "$WORK/box/bitnami/data/version-2/log.1"
+    check bitnami-logs-in-both says 0 "logs in /datalog are not read" with_volumes
 else
     skip image/bitnami-volume "needs root and namespaces"
 fi

@@ -112,6 +112,10 @@ if [ "$(id -u)" = 0 ] && unshare --mount true 2>/dev/null; then
             *) fail "image/owner-$found" "they are $(owners)" ;;
         esac
     done
+    fresh
+    install -d -o 1001 "$WORK/box/"{data,datalog}/version-2
+    unshare --mount bash -c 'mount --bind "$WORK/passwd" /etc/passwd && entry -- zkServer.sh version' >/dev/null 2>&1
+    [[ $(owners 2>/dev/null) == *"data=1001 "*"data/version-2=1001 " ]] && pass image/owner-stays || fail image/owner-stays "they are $(owners)"
 else
     skip image/owner "only root can give files away"
 fi
