@@ -23,10 +23,10 @@ use std::collections::BTreeMap;
 const SHORT_EPOCH: i64 = 10;
 /// After this many short epochs in a row, each further one doubles the leader timeout.
 const SHORT_EPOCHS_MAX: u32 = 3;
-/// The round trips, and also the fsyncs, between a member's departure from one leader and its first proof from the next.
+/// The round trips, and also the writes of files, between a member's departure from one leader and its first proof from the next.
 const STEPS_TO_REJOIN: i64 = 8;
 
-/// The leader timeout that a member needs if a round trip and an fsync together take `step_ms`.
+/// The leader timeout that a member needs if a round trip and the write of a file together take `step_ms`.
 ///
 /// A client gives up a connection when a ping has waited for a third of its session timeout. After a pause of a quarter,
 /// that leaves a twelfth for the election. A member that needs longer asks the voters to sit out such a pause.

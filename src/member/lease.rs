@@ -82,6 +82,8 @@ struct Lease {
     timeout_ms: i64,
     state: State,
     close_ms: i64,
+    /// When the connection opened, or a proof last arrived in time for an answer.
+    usable_ms: i64,
 }
 
 impl Lease {
@@ -96,9 +98,16 @@ impl Lease {
     }
 
     /// Returns whether the proof covers this session.
-    fn renew(&mut self, proof: Proof, terms: Terms) -> bool {
+    fn renew(&mut self, proof: Proof, terms: Terms, now_ms: i64) -> bool {
         let is_covered = matches!(self.state, State::Claimed(claimed_ms) if claimed_ms <= proof.sent_ms);
-        if is_covered {
+        let is_useful = terms == Terms::Reported || now_ms < self.after(proof.at_ms, ANSWER_PERCENT);
+
+        if is_useful {
+            self.usable_ms = now_ms;
+        }
+
+        // Proofs may keep arriving too late for an answer. The connection then closes, so that the client tries elsewhere.
+        if is_covered && now_ms < self.after(self.usable_ms, CLOSE_PERCENT) {
             self.extend(proof, terms);
         } else if self.state == State::Silent {
             // As in Apache ZooKeeper, the connection of a silent client ends with its session.
@@ -161,7 +170,8 @@ impl Leases {
         timeout_ms: i64,
         now_ms: i64,
     ) {
-        let mut lease = Lease { connection, touch, timeout_ms, state: State::Unclaimed, close_ms: i64::MIN };
+        let mut lease =
+            Lease { connection, touch, timeout_ms, state: State::Unclaimed, close_ms: i64::MIN, usable_ms: now_ms };
         match self.proof.filter(|proof| now_ms < lease.after(proof.at_ms, ANSWER_PERCENT)) {
             Some(proof) => lease.extend(proof, self.terms),
             None => {
@@ -276,13 +286,14 @@ impl Leases {
     pub fn renew(&mut self, applied: Zxid, now_ms: i64) -> bool {
         let Some(proof) = self.advance(applied, now_ms) else { return false };
         let (terms, uncovered) = (self.terms, self.uncovered.len());
-        self.uncovered.retain(|session| self.leases.get_mut(session).is_some_and(|lease| !lease.renew(proof, terms)));
+        self.uncovered
+            .retain(|session| self.leases.get_mut(session).is_some_and(|lease| !lease.renew(proof, terms, now_ms)));
         let is_due = |timeout_ms: i64| now_ms - self.renewed_ms >= timeout_ms * RENEWAL_PERCENT / 100;
         if !self.shortest_timeout_ms.is_some_and(is_due) {
             return self.uncovered.len() < uncovered;
         }
         self.renewed_ms = proof.at_ms;
-        self.leases.values_mut().for_each(|lease| _ = lease.renew(proof, terms));
+        self.leases.values_mut().for_each(|lease| _ = lease.renew(proof, terms, now_ms));
         self.update_bounds();
         true
     }

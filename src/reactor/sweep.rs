@@ -2,10 +2,11 @@
 //! clients, and closes stalled ones when no room is left. Its times derive from each session's timeout. The limits on
 //! memory are in `limits`.
 
-use super::connection::Connection;
+use super::connection::{Connection, State};
 use super::limits::Resource;
 use super::work::HEAVY_MS;
 use super::{Reactor, Turn};
+use crate::state::engine::Touch;
 
 /// The checks in the shortest session timeout. A ping may need three of them to be answered, and kazoo allows a third of
 /// the timeout for that.
@@ -25,6 +26,12 @@ impl Connection {
 
     fn waits_for_server(&self) -> bool {
         !self.is_socket_full && (self.is_held_up(false) || !self.queue.is_empty())
+    }
+
+    /// If so, its output is withheld because of its own silence.
+    fn has_missed_ping(&self, now_ms: i64) -> bool {
+        let State::Open { touch, .. } = &self.state else { return true };
+        Touch::has_missed_ping(now_ms - touch.last_ms(), self.timeout_ms().into())
     }
 
     /// Keeps the session of a connection that waits from expiring. Some libraries do not ping while they wait, and
@@ -74,10 +81,11 @@ impl Reactor {
                 stalled.extend(self.limits.blocks_others(connection).map(|reason| (number, reason)));
             }
 
+            let waits_for_lease = self.withheld.contains(number) && !connection.has_missed_ping(now_ms);
             let waited_ms = connection.activity.check_waiting(waits && !connection.is_disconnected, now_ms);
             if waited_ms.is_some() && connection.is_held_up(is_paused) {
                 connection.excuse_silence(connection.listens_for_pings(&self.limits), now_ms);
-            } else if waited_ms.is_some() && connection.is_delayed && !is_paused {
+            } else if !is_paused && (waited_ms.is_some() && connection.is_delayed || waits_for_lease) {
                 connection.excuse_silence(true, now_ms);
             }
             connection.is_delayed = waited_ms.is_some_and(|ms| ms >= timeout_ms * DELAYED_PERCENT / 100);

@@ -56,7 +56,8 @@ impl Member {
 
     /// The leader timeout that this member's sessions need and, on a leader, those of its learners.
     pub(in crate::member) fn needed_leader_timeout_ms(&self) -> i64 {
-        let step_ms = self.leases.round_trip_ms() + self.quorum.as_ref().map_or(0, |quorum| quorum.disk.delay_ms());
+        // Replacing a file takes two fsyncs.
+        let step_ms = self.leases.round_trip_ms() + self.quorum.as_ref().map_or(0, |quorum| 2 * quorum.disk.delay_ms());
         let own_ms = self.leases.shortest_timeout_ms().map_or(0, |ms| failover::needed_timeout_ms(step_ms, ms));
 
         own_ms.max(self.role.leading().map_or(0, |leading| leading.claims.needed_leader_timeout_ms()))

@@ -343,3 +343,26 @@ fn lease_1_a_late_touch_with_a_shorter_timeout_does_not_shorten_a_claim() {
         assert_eq!(world.tree().sessions().contains_key(&SESSION), lives);
     }
 }
+
+#[test]
+fn a_client_whose_proofs_all_come_too_late_keeps_its_session_and_is_sent_elsewhere() {
+    for (age_ms, is_served) in [(1_400, true), (1_600, false)] {
+        let (mut world, client) = follower_with_client();
+        world.advance(1_600);
+        assert!(!ping(&mut world, client));
+
+        for _ in 0..16 {
+            world.advance(200);
+            world.leader_sends(kind::PING, z(0), &[]);
+            let confirmation = Field::Confirmation { sent_ms: world.now_ms, quorum_age_ms: age_ms };
+            world.peer_extends(world.leader_link(), vec![confirmation]);
+            world.wake();
+            world.raw(client);
+            world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
+        }
+        assert_eq!(world.is_closed(client), !is_served);
+
+        let (expires_ms, _) = world.member.engine.sessions.expiries().next().unwrap();
+        assert_eq!(expires_ms > 9_000, !is_served, "only a client that waits is excused: {expires_ms}");
+    }
+}
