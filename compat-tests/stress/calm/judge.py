@@ -54,10 +54,18 @@ def covers(java: Harm, ours: Harm) -> bool:
     return counts(java) and SCALES[java.kind].rank <= SCALES[ours.kind].rank
 
 
+def is_injected(harm: Harm, outcome: Outcome) -> bool:
+    """Whether a wait is only the pause of the client's own member. "The leader" is not the same member in every run."""
+    pauses = [each for each in outcome.injections if each.kind == "pause" and harm.member in each.members]
+    paused_s = max((min(harm.at_s + harm.seconds, each.at_s + each.seconds) - max(harm.at_s, each.at_s) for each in pauses), default=0)
+    return harm.kind == "wait" and harm.seconds - paused_s < SCALES["wait"].noise_s
+
+
 def excess(ours: Outcome, java: Sequence[Outcome]) -> list[Harm]:
     """Returns the harms that no run on Java has matched, worst first."""
     theirs = [harm for outcome in java for harm in outcome.harms]
     harms = [harm for harm in ours.harms if counts(harm) and not any(covers(other, harm) for other in theirs)]
+    harms = [harm for harm in harms if not is_injected(harm, ours)]
     return sorted(harms, key=lambda harm: (SCALES[harm.kind].rank, -harm.seconds))
 
 

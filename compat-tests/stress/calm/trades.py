@@ -13,6 +13,8 @@ LEASE_WAIT_SHARE, LEASE_CLOSE_SHARE = 0.3, 0.6
 HEARTBEATS_S = 0.4
 # The detection of a silent leader, and its replacement.
 ELECTION_S = 1.5
+# The round trips, and also the pairs of fsyncs, that a member needs to join a new leader.
+REJOIN_STEPS = 8
 # The delay of a client's next attempt to connect.
 RECONNECT_S = 3
 # The rivals look at the locks only from time to time.
@@ -31,7 +33,8 @@ def unconfirmed_s(plan: Plan, injection: Injection, member: int) -> float:
     if injection.kind == "lag":
         # One round trip to the leader, and one from the leader to its quorum.
         round_trips = (member != injection.leader and (hits_member or hits_leader)) + (hits_leader or hits_quorum)
-        return 2 * injection.amount * round_trips
+        # When the delay jumps, TCP times out and shrinks its window, which costs one more.
+        return 2 * injection.amount * (round_trips + bool(round_trips))
     if injection.kind not in (*SILENCES, "kill", "stop"):
         return 0
 
@@ -64,7 +67,9 @@ def lapses(plan: Plan, outcome: Outcome, harm: Harm, share: float) -> Iterator[t
 
 
 def lease_closes(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
-    return any(begin <= harm.at_s <= end for begin, end in lapses(plan, outcome, harm, LEASE_CLOSE_SHARE))
+    """A connection also ends when its replies have been withheld for a third of the timeout, which a ping may wait."""
+    starved = [(begin + harm.timeout_s * LEASE_CLOSE_SHARE, end) for begin, end in lapses(plan, outcome, harm, LEASE_WAIT_SHARE)]
+    return any(begin <= harm.at_s <= end for begin, end in [*starved, *lapses(plan, outcome, harm, LEASE_CLOSE_SHARE)])
 
 
 def lease_delays(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
@@ -82,6 +87,28 @@ def early_election_keeps_lock(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     return harm.at_s + harm.seconds <= free_at_s + POLLING_S
 
 
+def rejoins_slowly(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    """Whether the harm falls into an early election, which a slow link or disk has made long for the client's member."""
+    if not outcome.elections or plan.java_members:
+        return False
+
+    for silence in outcome.injections:
+        if silence.kind not in (*SILENCES, "lag") or silence.leader not in silence.members:
+            continue
+        is_own = harm.member in silence.members and silence.kind != "lag"
+        begin_s = silence.at_s + (unconfirmed_s(plan, silence, harm.member) if is_own else ELECTION_S)
+
+        rejoin_s = REJOIN_STEPS * plan.round_trip_ms / 1000
+        for each in outcome.injections:
+            overlaps = each.at_s < begin_s + ELECTION_S and begin_s < each.at_s + each.seconds
+            if overlaps and each.kind in ("lag", "slow-disk") and harm.member in each.members:
+                rejoin_s += REJOIN_STEPS * 2 * each.amount
+
+        if rejoin_s >= 1 and silence.at_s <= harm.at_s + harm.seconds <= begin_s + rejoin_s + RECONNECT_S:
+            return True
+    return False
+
+
 @dataclass(frozen=True)
 class Trade:
     kind: str
@@ -93,6 +120,8 @@ TRADES = [
     Trade("dead-lock", "a dead client's lock stays longer after an early election", early_election_keeps_lock),
     Trade("closed", "a connection closes because its lease ran out", lease_closes),
     Trade("wait", "replies wait for a lease", lease_delays),
+    Trade("closed", "a connection closes because its member rejoins slowly after an early election", rejoins_slowly),
+    Trade("wait", "replies wait because their member rejoins slowly after an early election", rejoins_slowly),
 ]
 
 
