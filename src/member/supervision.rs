@@ -96,7 +96,7 @@ impl<S: SharedTree> Step<'_, S> {
             Role::Leading(_) if is_outdated && self.member.is_in_epoch() => {
                 self.member.engine.sessions.touch_all(self.now.ms());
             }
-            Role::Learning(_) => {}
+            Role::Connecting(..) | Role::Learning(_) => {}
             _ if facts.log_wait_ms >= sync_ms => {
                 self.give_up_hold(CloseReason::NoLeader, "the transaction log has been stalled for syncLimit");
             }

@@ -7,8 +7,8 @@
 use crate::member::settings::HealthTimes;
 use crate::mutant::{self, Mutant};
 
-const BYTES_MIN: i64 = 16 << 10;
-const BYTES_AT_START: i64 = 64 << 10;
+const BYTES_MIN: i64 = 4 << 10;
+const BYTES_AT_START: i64 = 16 << 10;
 /// Half of what may be queued for a learner before its link is closed.
 const BYTES_MAX: i64 = 128 << 20;
 /// A short burst may pass faster than a link can sustain, so one round raises the window at most by this factor.
@@ -171,7 +171,7 @@ mod tests {
             [(62, 1, 20_000), (62, 80, 200), (12_500, 1, 1 << 20), (125_000, 80, 16_000), (12_500, 400, 100_000)]
         {
             let (percent, queue_ms) = flood(bytes_per_ms, round_trip_ms, write_bytes);
-            assert!(percent >= 95 && queue_ms < 1_000, "{link:?}: {percent} % used, {queue_ms} ms queued");
+            assert!(percent >= 95 && queue_ms < 500, "{link:?}: {percent} % used, {queue_ms} ms queued");
         }
     }
 
