@@ -44,7 +44,9 @@ def unconfirmed_s(plan: Plan, injection: Injection, member: int) -> float:
         return silence_s
     if hits_leader:
         # With Java members there is no early election. A new leader needs about eight round trips.
-        return silence_s if plan.java_members else min(silence_s, ELECTION_S) + 8 * plan.round_trip_ms / 1000
+        # After four short epochs the leader timeout doubles.
+        is_fifth = any(each.times > 4 and injection.at_s > each.at_s + 3.5 * each.every_s for each in plan.troubles)
+        return silence_s if plan.java_members or is_fifth else min(silence_s, ELECTION_S) + 8 * plan.round_trip_ms / 1000
     return 0
 
 
@@ -54,6 +56,9 @@ def lapses(plan: Plan, outcome: Outcome, harm: Harm, share: float) -> Iterator[t
         return
 
     usual_s = HEARTBEATS_S + 4 * plan.round_trip_ms / 1000
+    if any(each.leader in plan.java_members for each in outcome.injections):
+        # A Java leader is asked less often.
+        usual_s += min(harm.timeout_s / 12, 1)
     periods = []
     for each in outcome.injections:
         if age_s := unconfirmed_s(plan, each, harm.member):
