@@ -133,7 +133,7 @@ step_ensemble() {
         healing:ox-damaged-log-snapshot-epoch,ox-wiped-and-lagging,ox-lost-quorum \
         answers peers failover
 }
-step_ensemble-long() { ensembles scenario reconfig sessions mixed folders healing disks addresses peers secure tickets answers failover pipelined; }
+step_ensemble-long() { ensembles scenario reconfig sessions mixed folders healing disks addresses peers secure tickets answers failover pipelined long_requests; }
 step_runbooks() {
     local release
     release="$(compat-tests/stress/partial/programs.sh release)" && RELEASE_PROGRAM="${release% server}" ensembles runbooks histories
