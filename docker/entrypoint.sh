@@ -80,6 +80,8 @@ fi
 members() {
     local id domain
     if is_bitnami_standalone; then
+        # The list is unused, but a malformed one is still an error.
+        [[ ! ${ZOO_SERVERS:-} =~ ^[^=]+$ ]] || bitnami_members >/dev/null
         echo "clientPort=${ZOO_PORT_NUMBER:-2181}"
     elif [[ ${ZOO_SERVERS:-} =~ ^[^=]+$ ]]; then
         bitnami_members
