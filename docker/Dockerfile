@@ -38,7 +38,7 @@ ENV ZOO_CONF_DIR=/conf \
     PATH=/oxkeeper/bin:$PATH
 COPY --from=build /oxkeeper /oxkeeper/bin/oxkeeper
 COPY scripts/zk*.sh docker/entrypoint.sh docker/bitnami.sh docker/healthcheck.sh docker/java /oxkeeper/bin/
-COPY conf/zoo_sample.cfg LICENSE /oxkeeper/
+COPY conf/zoo_sample.cfg LICENSE THIRD-PARTY-NOTICES /oxkeeper/
 # The uid and gid match the official image, so existing volumes need no chown. The directories are also writable by group 0,
 # because OpenShift runs containers with an arbitrary uid in that group.
 RUN chmod 755 /oxkeeper/bin/* \

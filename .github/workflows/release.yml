@@ -59,7 +59,7 @@ jobs:
         run: |
           rustup toolchain install stable --profile minimal
           cargo build --locked --release --features vendored-openssl --bin oxkeeper
-          tar -czf "oxkeeper-$(scripts/version)-macos-aarch64.tar.gz" LICENSE -C target/release oxkeeper
+          tar -czf "oxkeeper-$(scripts/version)-macos-aarch64.tar.gz" LICENSE THIRD-PARTY-NOTICES -C target/release oxkeeper
       - name: Start a server
         run: target/release/oxkeeper cli --server "$(target/release/oxkeeper test-server --parent $$ &)" create /started
       - uses: actions/upload-artifact@v6

@@ -75,6 +75,7 @@ install_required() {
         kafka-ensemble | clients) need_java curator kafka && need_kazoo ;;
         docs | docs-secured) need_java && need_ip && need_openssl && { has curl || packages curl; } ;;
         image | docker | package) need_venv && need_image_base ;;
+        package-lint) has lintian rpmlint rpmbuild cpio || packages lintian rpmlint rpm cpio ;;
         formats)
             need_venv || return 1
             has rpmbuild qemu-aarch64 aarch64-linux-gnu-gcc || packages rpm qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross ;;

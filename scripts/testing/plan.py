@@ -70,7 +70,7 @@ SLOW = [
     Step("macos", ("toolchain",), ALONE),
     Step("semver", ("toolchain",), ALONE),
     *(scenario(name, ALONE) for name in (
-        "tls-matrix", "package", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems", "active-directory",
+        "tls-matrix", "package", "package-lint", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems", "active-directory",
         "ensemble-long", "operations-java", "clients", "differential-long", "campaigns", "faults", "partial-failures", "upgrade",
         "saturation", "kubernetes", "docs-secured", "for-java", "hbase-kerberos", "interruptions", "runbooks", "chdb",
         "calm", "pauses",

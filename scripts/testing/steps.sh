@@ -91,6 +91,7 @@ step_deny() {
     for check in licenses bans sources; do
         if "$deny" --locked check --hide-inclusion-graph "$check"; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
     done
+    if scripts/notices --check; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
     if ! timeout 120 "$deny" fetch db >"$LOGS/advisories.log" 2>&1; then
         skipped=1
         echo "SKIP advisories: their database cannot be fetched: $(grep -E '^fatal:|error' "$LOGS/advisories.log" | tail -n 1)"
@@ -103,6 +104,7 @@ step_deny() {
 
 step_interface() { only_oxkeeper; compat-tests/release/interface/check.py "${SERVER_CMD% server}"; }
 step_operations() { only_oxkeeper; compat-tests/tools/operations.py "${SERVER_CMD% server}"; }
+step_hosts() { only_oxkeeper; compat-tests/release/hosts.py "${SERVER_CMD% server}"; }
 step_operations-java() { only_oxkeeper; compat-tests/tools/operations.py "${SERVER_CMD% server}" --java; }
 step_test-server() { only_oxkeeper; compat-tests/run test-server; }
 step_top() { only_oxkeeper; compat-tests/tools/top/picture --check "${SERVER_CMD% server}"; }
@@ -179,6 +181,7 @@ packaged() {
 }
 step_package() { packaged compat-tests/release/package/run.sh static; }
 step_formats() { packaged compat-tests/release/package/formats.sh x86_64 aarch64; }
+step_package-lint() { only_oxkeeper; compat-tests/release/package/lint.sh; }
 step_crate() { compat-tests/release/package/crate.sh build; }
 step_macos() { compat-tests/release/macos/check.sh; }
 step_workflow() {

@@ -23,7 +23,7 @@ rust_tree() {
 }
 arguments=(--build-arg RUNTIME_IMAGE=localhost/base)
 mkdir -p "$WORK/context"
-(cd "$ROOT" && cp -r docker scripts conf LICENSE .dockerignore "$WORK/context/")
+(cd "$ROOT" && cp -r docker scripts conf LICENSE THIRD-PARTY-NOTICES .dockerignore "$WORK/context/")
 if [ "$MODE" = compile ]; then
     note "making an image with Rust"
     { rust_tree && image rust "$RUST" && rm -rf "$RUST"; } >"$WORK/rust.log" 2>&1 || { fail image/rust "$(tail -n 1 "$WORK/rust.log")"; return 0; }
