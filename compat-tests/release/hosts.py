@@ -14,7 +14,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "lib"))
-from free_ports import free_ports  # noqa: E402
+from free_ports import free_ports
 
 SERVICE, OTHER = 54301, 54302
 TIMEOUT_SECONDS = 60

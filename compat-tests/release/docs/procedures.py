@@ -105,6 +105,44 @@ def migrate_standalone(reader: Reader) -> None:
     expect_app(reader, ["zk1"], config="v2")
 
 
+def try_observer(reader: Reader) -> None:
+    def voters_files() -> list[str]:
+        return [reader.shell(host, f"ls /etc/zookeeper; cat /etc/zookeeper/zoo.cfg {DATA}/acceptedEpoch") for host in MEMBERS]
+
+    def matching() -> int:
+        cli(reader, "sync /", "zk4")
+        return int(json.loads(reader.shell("zk4", "oxkeeper status --wait --json"))["observers"][0]["matching_transactions"])
+
+    section = "Try it as an observer"
+    start(reader, "zookeeper", MEMBERS, reader.file(README, "Three members"))
+    before = voters_files(), cli(reader, "config")
+    reader.follow(MIGRATE, section, steps=[1])
+    counted = matching()
+    cli(reader, "set /app/config v2")
+    expect(matching() > counted, True, "the count of matching digests grows")
+    reader.follow(MIGRATE, section, steps=[2])
+
+    for signal in ("STOP", "KILL"):
+        reader.shell("zk4", f"kill -{signal} $(cat /run/oxkeeper.pid)")
+        cli(reader, f"set /app/config {signal}")
+        expect_app(reader, MEMBERS, config=signal)
+    reader.shell("zk4", "systemctl start oxkeeper")
+    wait_until_serving(reader, ["zk4"])
+    expect_app(reader, ["zk4"], config="KILL")
+    expect((voters_files(), cli(reader, "config")), before, "the voters' epochs and configuration")
+
+    # The leader and the observer are no quorum.
+    *followers, leader = leader_last(reader, MEMBERS)
+    for host in followers:
+        reader.shell(host, "systemctl stop zookeeper")
+    for host in (leader, "zk4"):
+        reader.wait_for(host, "oxkeeper 4lw localhost 2181 srvr", "not currently serving")
+
+    reader.follow(MIGRATE, section, steps=[3])
+    expect(voters_files(), before[0], "the voters' files after the trial")
+    expect(reader.shell("zk4", "ls -A /var/lib/zookeeper"), "", "the observer's files")
+
+
 def migrate_ensemble(reader: Reader) -> None:
     start(reader, "zookeeper", MEMBERS, reader.file(README, "Three members"))
     for host in leader_last(reader, MEMBERS):
@@ -303,6 +341,7 @@ PROCEDURES: dict[str, Callable[[Reader], None]] = {
     for procedure in (
         migrate_ensemble,
         grow_and_shrink,
+        try_observer,
         migrate_standalone,
         reconfig,
         upgrade_and_replace,
