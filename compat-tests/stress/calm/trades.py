@@ -1,7 +1,7 @@
 """The harms that Oxkeeper may cause where Java does not. The predicates use the injected trouble, never a server's own account."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from harness.ensemble import SYNC_LIMIT_S
 
@@ -73,7 +73,9 @@ def lapses(plan: Plan, outcome: Outcome, harm: Harm, share: float) -> Iterator[t
 
 def lease_closes(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     """A connection also ends when its replies have been withheld for a third of the timeout, which a ping may wait."""
-    starved = [(begin + harm.timeout_s * LEASE_CLOSE_SHARE, end) for begin, end in lapses(plan, outcome, harm, LEASE_WAIT_SHARE)]
+    # Express heartbeats pass the transactions that queue for a member that is behind.
+    delayed = replace(outcome, injections=[each for each in outcome.injections if each.kind != "behind"])
+    starved = [(begin + harm.timeout_s * LEASE_CLOSE_SHARE, end) for begin, end in lapses(plan, delayed, harm, LEASE_WAIT_SHARE)]
     return any(begin <= harm.at_s <= end for begin, end in [*starved, *lapses(plan, outcome, harm, LEASE_CLOSE_SHARE)])
 
 
