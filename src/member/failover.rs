@@ -27,12 +27,12 @@ const SHORT_EPOCHS_MAX: u32 = 3;
 const STEPS_TO_REJOIN: i64 = 8;
 
 /// The leader timeout that a member needs if a round trip and the write of a file together take `step_ms`.
+/// `longest_below` finds its longest session timeout below a limit.
 ///
 /// A client gives up a connection when a ping has waited for a third of its session timeout. After a pause of a quarter,
 /// that leaves a twelfth for the election. A member that needs longer asks the voters to sit out such a pause.
-pub(super) fn needed_timeout_ms(step_ms: i64, shortest_session_ms: i64) -> i64 {
-    let rejoin_ms = STEPS_TO_REJOIN * step_ms;
-    if rejoin_ms > shortest_session_ms / 12 { 3 * rejoin_ms } else { 0 }
+pub(super) fn needed_timeout_ms(step_ms: i64, times: HealthTimes, longest_below: impl Fn(i64) -> Option<i64>) -> i64 {
+    longest_below(12 * STEPS_TO_REJOIN * step_ms).map_or(0, |session_ms| session_ms / 4 + times.heartbeat_ms)
 }
 
 /// What a member knows about the epoch in which it serves.

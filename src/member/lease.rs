@@ -30,18 +30,16 @@ const TRANSIT_PERCENT: i64 = ANSWER_PERCENT / 2;
 
 /// A delay that has lasted: the least of the recent samples.
 #[derive(Default)]
-struct SteadyDelay(VecDeque<i64>);
+struct SteadyDelay<const SAMPLES: usize>(VecDeque<i64>);
 
-impl SteadyDelay {
-    const SAMPLES: usize = 8;
-
+impl<const SAMPLES: usize> SteadyDelay<SAMPLES> {
     fn add(&mut self, delay_ms: i64) {
-        self.0.truncate(Self::SAMPLES - 1);
+        self.0.truncate(SAMPLES - 1);
         self.0.push_front(delay_ms);
     }
 
     fn ms(&self) -> i64 {
-        self.0.iter().copied().min().filter(|_| self.0.len() == Self::SAMPLES).unwrap_or(0)
+        self.0.iter().copied().min().filter(|_| self.0.len() == SAMPLES).unwrap_or(0)
     }
 }
 
@@ -137,9 +135,9 @@ pub(super) struct Leases {
     /// The time that the newest express heartbeat of this role proves, and whether the leases have yet to get it.
     prolonged_ms: Option<i64>,
     is_prolongation_new: bool,
-    round_trip: SteadyDelay,
+    round_trip: SteadyDelay<2>,
     /// The age of proofs when they take effect.
-    transit: SteadyDelay,
+    transit: SteadyDelay<8>,
     /// Lower bounds over all leases.
     shortest_timeout_ms: Option<i64>,
     first_close_ms: Option<i64>,
@@ -330,8 +328,9 @@ impl Leases {
         self.round_trip.ms()
     }
 
-    pub fn shortest_timeout_ms(&self) -> Option<i64> {
-        self.shortest_timeout_ms
+    pub fn longest_timeout_below(&self, limit_ms: i64) -> Option<i64> {
+        self.shortest_timeout_ms.filter(|shortest_ms| *shortest_ms < limit_ms)?;
+        self.leases.values().map(|lease| lease.timeout_ms).filter(|timeout_ms| *timeout_ms < limit_ms).max()
     }
 
     pub fn deadline(&self) -> Option<i64> {

@@ -58,7 +58,8 @@ impl Member {
     pub(in crate::member) fn needed_leader_timeout_ms(&self) -> i64 {
         // Replacing a file takes two fsyncs.
         let step_ms = self.leases.round_trip_ms() + self.quorum.as_ref().map_or(0, |quorum| 2 * quorum.disk.delay_ms());
-        let own_ms = self.leases.shortest_timeout_ms().map_or(0, |ms| failover::needed_timeout_ms(step_ms, ms));
+        let own_ms =
+            failover::needed_timeout_ms(step_ms, self.settings.health, |ms| self.leases.longest_timeout_below(ms));
 
         own_ms.max(self.role.leading().map_or(0, |leading| leading.claims.needed_leader_timeout_ms()))
     }

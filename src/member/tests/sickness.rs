@@ -127,9 +127,17 @@ fn a_later_epoch_ends_the_role_of_a_leader_that_was_paused_and_not_of_one_with_a
 
 #[test]
 fn a_distant_member_with_short_sessions_delays_the_election_by_at_most_half_of_sync_limit() {
-    assert_eq!([6_000, 30_000].map(|session_ms| failover::needed_timeout_ms(100, session_ms)), [2_400, 0]);
-
     let mut world = World::extended_follower();
+    world.resume(0);
+    for (round_trip_ms, needed_ms) in [(52, 0), (53, 1_450), (400, 1_450)] {
+        world.advance(400);
+        for _ in 0..2 {
+            let confirmation = Field::Confirmation { sent_ms: world.now_ms - round_trip_ms, quorum_age_ms: 0 };
+            world.peer_extends(world.leader_link(), vec![confirmation]);
+        }
+        assert_eq!(world.member.needed_leader_timeout_ms(), needed_ms);
+    }
+
     world.peer_extends(world.leader_link(), vec![Field::LeaderTimeout(60_000)]);
     for (silent_ms, mode) in [(2_450, Mode::Following), (50, Mode::Looking)] {
         leader_is_silent(&mut world, silent_ms, true);
