@@ -211,8 +211,9 @@ fn lag(world: &mut World, share: Share<'_>) {
 
     let inbound_ms = [round_trip_ms, round_trip_ms, round_trip_ms / 2, 0][world.index(4)];
     // To the other members, a leader whose lag jumps beyond the leader timeout looks frozen.
+    let health = world.plan.settings.health;
     let may_jump =
-        member != world.history.newest_leader() || round_trip_ms < world.plan.settings.health.leader_timeout_ms;
+        member != world.history.newest_leader() || round_trip_ms + health.heartbeat_ms < health.leader_timeout_ms;
     let growth_ms = if world.chance(0.5) && may_jump { 0 } else { 2 * round_trip_ms };
     let lag = Lag { member, inbound_ms, outbound_ms: round_trip_ms - inbound_ms, since: world.now, growth_ms };
 
