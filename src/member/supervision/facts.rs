@@ -69,7 +69,11 @@ impl Member {
         let needed_ms = match learning {
             // A stock leader is silent for half a tick between its pings.
             Some(learning) if !learning.has_extension => self.settings.times.sync_ms * 3 / 4,
-            Some(learning) => learning.news.leader_timeout_ms.min(self.settings.times.sync_ms / 2),
+            Some(learning) => learning
+                .news
+                .leader_timeout_ms
+                .max(self.needed_leader_timeout_ms())
+                .min(self.settings.times.sync_ms / 2),
             None => 0,
         };
 
