@@ -28,6 +28,11 @@ const WAITING_MAX: usize = 64;
 /// A proof should use up at most this share of a session's timeout on its way: half of the time for answers.
 const TRANSIT_PERCENT: i64 = ANSWER_PERCENT / 2;
 
+/// The longest session timeout whose connections are closed when the proof has this age.
+pub(super) fn longest_closed_timeout_ms(age_ms: i64) -> i64 {
+    age_ms * 100 / CLOSE_PERCENT
+}
+
 /// A delay that has lasted: the least of the recent samples.
 #[derive(Default)]
 struct SteadyDelay<const SAMPLES: usize>(VecDeque<i64>);

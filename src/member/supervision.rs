@@ -5,7 +5,7 @@ mod facts;
 
 use super::failover::Verdict;
 use super::role::Role;
-use super::{Output, SharedTree, Step};
+use super::{Output, SharedTree, Step, lease};
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::extension::{Extension, Field, Leadership, PreVote, VoterReport};
 use crate::consensus::zab::ServerId;
@@ -89,18 +89,18 @@ impl<S: SharedTree> Step<'_, S> {
         }
 
         let sync_ms = self.member.settings.times.sync_ms;
-        let is_outdated = self.now.silence_ms(self.member.current_ms()) >= sync_ms;
+        let unproven_ms = self.now.silence_ms(self.member.current_ms());
         match self.member.role {
-            // While the leader cannot renew its leases, no learner can either. Clients then have no server to ping, so
-            // their sessions must not expire.
-            Role::Leading(_) if is_outdated && self.member.is_in_epoch() => {
-                self.member.engine.sessions.touch_all(self.now.ms());
+            // While the leader cannot renew its leases, no learner can either. Clients whose leases have run out then
+            // have no server to ping, so their sessions must not expire.
+            Role::Leading(_) if self.member.is_in_epoch() && unproven_ms >= self.member.settings.health.unit_ms => {
+                self.member.engine.sessions.touch_up_to(lease::longest_closed_timeout_ms(unproven_ms), self.now.ms());
             }
             Role::Connecting(..) | Role::Learning(_) => {}
             _ if facts.log_wait_ms >= sync_ms => {
                 self.give_up_hold(CloseReason::NoLeader, "the transaction log has been stalled for syncLimit");
             }
-            _ if is_outdated && facts.others_serve => {
+            _ if unproven_ms >= sync_ms && facts.others_serve => {
                 self.give_up_hold(CloseReason::NoLeader, "other members serve, and this one cannot join them");
             }
             _ => {}

@@ -199,6 +199,7 @@ fn f1_a_withheld_ping_is_not_answered_after_the_leader_is_lost() {
 #[test]
 fn a_leader_expires_no_session_while_it_can_renew_no_lease() {
     let mut world = World::leader();
+    world.member.settings.times.sync_ms = 60_000;
     let client = world.connect_with_quorum();
     let session = world.session(client);
     for answers_rounds in [false, true] {

@@ -208,6 +208,12 @@ impl SessionTable {
         self.sessions.values().for_each(|session| session.touch.touch(now_ms));
     }
 
+    /// The same for the sessions whose timeout is at most `timeout_max_ms`.
+    pub(crate) fn touch_up_to(&self, timeout_max_ms: i64, now_ms: i64) {
+        let short = self.sessions.values().filter(|session| i64::from(session.timeout_ms) <= timeout_max_ms);
+        short.for_each(|session| _ = session.touch.last_ms.fetch_max(now_ms, Ordering::Relaxed));
+    }
+
     /// Lets the timeout of a session count from this time, unless it was touched later. A lease may rely on the first
     /// timeout, although a late packet of another member has set a shorter one.
     pub(crate) fn touch_no_earlier(&self, id: SessionId, at_ms: i64) {
