@@ -5,7 +5,7 @@ mod facts;
 
 use super::failover::Verdict;
 use super::role::Role;
-use super::{Output, SharedTree, Step, lease};
+use super::{Mode, Output, SharedTree, Step, lease};
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::extension::{Extension, Field, Leadership, PreVote, VoterReport};
 use crate::consensus::zab::ServerId;
@@ -90,7 +90,13 @@ impl<S: SharedTree> Step<'_, S> {
 
         let sync_ms = self.member.settings.times.sync_ms;
         let unproven_ms = self.now.silence_ms(self.member.current_ms());
+        let is_outpaced = unproven_ms >= sync_ms && self.member.quorum().reports.serving_epoch(self.now.ms()) > 0;
         match self.member.role {
+            // An Apache ZooKeeper leader drops such a follower too. Its clients' writes would wait ever longer.
+            Role::Learning(_) if is_outpaced && self.member.mode() == Mode::Following => {
+                self.disconnect_all_clients(CloseReason::NoLeader);
+                self.end_role("this member is more than syncLimit behind the ensemble");
+            }
             // While the leader cannot renew its leases, no learner can either. Clients whose leases have run out then
             // have no server to ping, so their sessions must not expire.
             Role::Leading(_) if self.member.is_in_epoch() && unproven_ms >= self.member.settings.health.unit_ms => {

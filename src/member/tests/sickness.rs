@@ -278,3 +278,16 @@ fn a_leader_with_a_hung_disk_steps_down_after_sync_limit_if_its_followers_are_no
     }
     assert!((5_000..6_000).contains(&world.now_ms), "{}", world.now_ms);
 }
+
+#[test]
+fn a_follower_leaves_when_it_is_sync_limit_behind_members_that_serve() {
+    for (behind_ms, serving_epoch, leaves) in [(4_800, 1, false), (5_400, 1, true), (5_400, 0, false)] {
+        let mut world = World::extended_follower();
+        while world.now_ms < behind_ms && world.status.mode == Mode::Following {
+            world.leader_sends(kind::PING, z(0), &[]);
+            voter_reports(&mut world, 3, false, serving_epoch);
+            world.advance(200);
+        }
+        assert_eq!(world.status.mode == Mode::Looking, leaves, "{behind_ms} {serving_epoch}");
+    }
+}
