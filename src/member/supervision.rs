@@ -176,8 +176,12 @@ impl<S: SharedTree> Step<'_, S> {
             return;
         }
 
-        let silent_since_ms = self.now.ms() - self.member.settings.health.leader_timeout_ms;
-        self.member.succession.deposed(leadership, silent_since_ms + self.member.settings.times.sync_ms);
+        if self.member.is_in_epoch() || !self.member.succession.knows(leadership) {
+            let default_ms = self.member.settings.health.leader_timeout_ms;
+            let silent_since_ms = self.now.ms() - self.member.failover_facts().map_or(default_ms, |it| it.timeout_ms);
+            self.member.succession.deposed(leadership, silent_since_ms + self.member.settings.times.sync_ms);
+        }
+
         self.member.quorum().failover.deposed(leadership, by, self.now.ms());
         if self.member.is_in_epoch() {
             self.end_role(format!("server.{by} reports that a quorum has found the leader silent"));

@@ -36,6 +36,10 @@ impl Succession {
         self.deposed.insert(leader, Deposed { epoch, limit_ms, rejoined_ms: None });
     }
 
+    pub fn knows(&self, Leadership { leader, epoch }: Leadership) -> bool {
+        self.deposed.get(&leader).is_some_and(|deposed| deposed.epoch == epoch)
+    }
+
     /// These members serve in `epoch`.
     pub fn note_live(&mut self, live: &[ServerId], epoch: i64, now_ms: i64) {
         for (_, deposed) in self.deposed.iter_mut().filter(|(id, it)| it.epoch < epoch && live.contains(id)) {
