@@ -17,6 +17,8 @@ ELECTION_S = 1.5
 REJOIN_STEPS = 8
 # The delay of a client's next attempt to connect.
 RECONNECT_S = 3
+# Both servers expire sessions at the next tick.
+TICK_S = 2
 # The rivals look at the locks only from time to time.
 POLLING_S = 1
 SILENCES = ("pause", "stall", "cut", "mute")
@@ -90,7 +92,7 @@ def early_election_keeps_lock(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     if not outcome.elections or not silences:
         return False
 
-    free_at_s = max(harm.at_s + 3 * harm.timeout_s, min(silences) + SYNC_LIMIT_S + harm.timeout_s)
+    free_at_s = max(harm.at_s + 3 * harm.timeout_s, min(silences) + SYNC_LIMIT_S + harm.timeout_s + TICK_S)
     return harm.at_s + harm.seconds <= free_at_s + POLLING_S
 
 
