@@ -188,7 +188,8 @@ impl<S: SharedTree> Step<'_, S> {
             self.send(LEADER, Extension(vec![field]).packet());
         }
 
-        let fields = vec![Field::LeaderTimeout(self.member.needed_leader_timeout_ms()), Field::Heartbeat(heartbeat)];
+        let timeout_ms = self.member.requested_leader_timeout_ms(self.now.ms());
+        let fields = vec![Field::LeaderTimeout(timeout_ms), Field::Heartbeat(heartbeat)];
         self.send(LEADER, Extension(fields).packet());
     }
 

@@ -333,6 +333,11 @@ impl Leases {
         self.round_trip.ms()
     }
 
+    /// When the newest heartbeat that has been answered was sent.
+    pub fn answered_ms(&self) -> Option<i64> {
+        self.proof.map(|proof| proof.sent_ms)
+    }
+
     pub fn longest_timeout_below(&self, limit_ms: i64) -> Option<i64> {
         self.shortest_timeout_ms.filter(|shortest_ms| *shortest_ms < limit_ms)?;
         self.leases.values().map(|lease| lease.timeout_ms).filter(|timeout_ms| *timeout_ms < limit_ms).max()

@@ -56,8 +56,20 @@ impl Member {
 
     /// The leader timeout that this member's sessions need and, on a leader, those of its learners.
     pub(in crate::member) fn needed_leader_timeout_ms(&self) -> i64 {
+        self.leader_timeout_for(self.leases.round_trip_ms())
+    }
+
+    /// The leader timeout that a learner asks for. A heartbeat that is still unanswered shows a new lag one round trip
+    /// sooner. If the cause is a frozen leader instead, that leader does not pass the request on.
+    pub(in crate::member) fn requested_leader_timeout_ms(&self, now_ms: i64) -> i64 {
+        let waited_ms = self.leases.answered_ms().map_or(0, |ms| now_ms - ms - 2 * self.settings.health.heartbeat_ms);
+
+        self.leader_timeout_for(self.leases.round_trip_ms().max(waited_ms))
+    }
+
+    fn leader_timeout_for(&self, round_trip_ms: i64) -> i64 {
         // Replacing a file takes two fsyncs.
-        let step_ms = self.leases.round_trip_ms() + self.quorum.as_ref().map_or(0, |quorum| 2 * quorum.disk.delay_ms());
+        let step_ms = round_trip_ms + self.quorum.as_ref().map_or(0, |quorum| 2 * quorum.disk.delay_ms());
         let own_ms =
             failover::needed_timeout_ms(step_ms, self.settings.health, |ms| self.leases.longest_timeout_below(ms));
 
