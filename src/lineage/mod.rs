@@ -234,10 +234,14 @@ impl Lineage {
         Some(Lineage::new(merged.entries)?.chosen_at(merged.chosen_ms))
     }
 
-    /// A transaction of this history that `loaded` leaves out, although it has the epoch that follows.
-    pub fn gap_in(&self, loaded: &Lineage) -> Option<Zxid> {
-        let is_own =
-            |it: &&Entry| self.entries.iter().any(|mine| mine.start == it.start && same(mine.id, it.id) == Some(true));
+    /// A transaction of this history that `loaded` leaves out, although it has the epoch that follows. `entered` is an
+    /// epoch of this history whose first transaction may not be recorded yet.
+    pub fn gap_in(&self, loaded: &Lineage, entered: Option<i64>) -> Option<Zxid> {
+        let is_own = |it: &&Entry| {
+            let recorded = self.entries.iter().find(|mine| mine.start == it.start);
+            recorded.and_then(|mine| same(mine.id, it.id)).unwrap_or(entered == Some(it.start.epoch().into()))
+        };
+
         loaded.entries.iter().filter(is_own).find_map(|it| Some(self.entries.iter().rfind(|mine| it.skips(mine))?.last))
     }
 

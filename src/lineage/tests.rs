@@ -37,9 +37,18 @@ fn a_gap_needs_the_same_later_epoch() {
         (of(&[(1, 1, 4), (3, 2, 2)]), false),
         (of(&[(1, 1, 4)]), false),
     ] {
-        assert_eq!(recorded.gap_in(&loaded), has_gap.then_some(Zxid::new(1, 5)));
+        assert_eq!(recorded.gap_in(&loaded, Some(3)), has_gap.then_some(Zxid::new(1, 5)));
     }
-    assert!((0..=whole.len()).all(|skipped| recorded.gap_in(&observed(&whole, skipped)).is_none()));
+    assert!((0..=whole.len()).all(|skipped| recorded.gap_in(&observed(&whole, skipped), Some(3)).is_none()));
+}
+
+#[test]
+fn a_gap_before_the_current_epoch_needs_no_record_of_its_first_transaction() {
+    let recorded = of(&[(1, 1, 5)]);
+
+    assert_eq!(recorded.gap_in(&of(&[(2, 1, 1)]), Some(2)), Some(Zxid::new(1, 5)));
+    assert_eq!(recorded.gap_in(&of(&[(2, 1, 1)]), Some(1)), None);
+    assert_eq!(recorded.gap_in(&of(&[(1, 1, 5), (2, 1, 1)]), Some(2)), None);
 }
 
 #[test]

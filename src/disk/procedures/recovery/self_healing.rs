@@ -177,7 +177,13 @@ impl<D: Disk> Storage<D> {
     /// snapshot or a log before it is missing.
     pub(super) fn check_lineage(&self, tree: &Tree) -> Result<(), StoreError> {
         let applies = self.heals() && !self.config.accept_damage;
-        let Some(missing) = self.markers().lineage().gap_in(&tree.lineage()).filter(|_| applies) else { return Ok(()) };
+        let markers = self.markers();
+        let current = markers.state.as_ref().and_then(|state| state.current);
+        let entered = current.filter(|_| !Watermark::read(&self.disk, &self.dirs).is_copy());
+        let Some(missing) = markers.lineage().gap_in(&tree.lineage(), entered).filter(|_| applies) else {
+            return Ok(());
+        };
+
         let what = format!("a snapshot or a log is missing: the data lacks transaction {missing}, but has later ones");
         Err(StoreError::Damaged { path: self.dirs.logs.clone(), offset: 0, what, remedy: String::new() })
     }
