@@ -99,9 +99,9 @@ impl Check<'_> {
         p.role.ripening = Some(match before {
             Some(before) if now - before.since < RECORD_MS => Ripening { seen: now, ..before },
             _ => {
-                let last = before.and_then(|before| files.transactions[..before.count].last());
-                if let Some(last) = last.filter(|(zxid, _)| *zxid > p.status.epoch_start) {
-                    files.kept = Some(last.clone());
+                let served = &files.transactions[..before.map_or(0, |before| before.count)];
+                if served.last().is_some_and(|(zxid, _)| *zxid > p.status.epoch_start) {
+                    files.kept = served.iter().rfind(|it| changes_znode(it)).cloned();
                 }
                 Ripening { count, since: now, seen: now }
             }
