@@ -169,8 +169,8 @@ impl Check<'_> {
         }
     }
 
-    /// A leader is about to enter `epoch`. Its quorum has no member that evidently lacks what it has acknowledged, unless
-    /// all voters are present (H1), and none that may have accepted the epoch from another leader (I1).
+    /// A leader is about to enter `epoch`. Every quorum has a present member that evidently lacks nothing, unless
+    /// all voters are present (H1). Its own has none that may have accepted the epoch from another leader (I1).
     pub(super) fn counted(&mut self, p: &Process, epoch: i64) {
         let Some(voters) = p.active().map(Voters::of) else { return };
         let (mut present, mut countable) = (p.role.present, p.role.countable);
@@ -178,7 +178,7 @@ impl Check<'_> {
         if !self.state.files[p.n].must_not_count() {
             countable.insert(p.n);
         }
-        let holds = voters.ids().all(|id| present.has(id)) || voters.is_quorum(|id| countable.has(id));
+        let holds = voters.ids().all(|id| present.has(id)) || !voters.is_quorum(|id| !countable.has(id));
         if self.plan.oracle.is_none() {
             let is_first = voters.is_quorum(|id| id == p.id() || p.role.promised.has(id));
             self.rule(p.n, is_first, format_args!("I1: counts a member that had accepted epoch {epoch} before"));
