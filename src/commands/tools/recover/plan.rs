@@ -63,6 +63,10 @@ impl<'a> Plan<'a> {
             None if args.empty => plan.start_with(members, &members[0], Source::EmptyTree)?,
             None => plan.choose(members, args.superseded)?,
         };
+        if matches!(start.work, Work::Prepare(_)) {
+            refuse_unelectable(start.member)?;
+        }
+
         plan.emptied.retain(|member| !std::ptr::eq(*member, start.member));
         plan.warnings.push(format!("writes after {} that only members not named here have are lost", start.zxid));
         plan.warnings.extend(ineffective_choice(start.member));
@@ -249,15 +253,26 @@ impl<'a> Plan<'a> {
     }
 }
 
+fn server_list(member: &Member) -> Option<&Ensemble> {
+    member.configured.as_ref().filter(|list| list.voters().next().is_some())
+}
+
+/// Only a leader can pass its data on.
+fn refuse_unelectable(member: &Member) -> Result<(), Failure> {
+    match server_list(member).zip(member.id) {
+        Some((list, id)) if !list.may_lead(id) => Err(Failure::new(format!(
+            "{}: it is not a voter, or has weight 0, and cannot lead. Make it a voter in the server list of all members, \
+             or copy its version-2 directories to a voter and run the command there. Nothing was changed",
+            member.name.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// A warning if the other members will not take the chosen member's data by themselves.
 fn ineffective_choice(member: &Member) -> Option<String> {
-    let list = member.configured.as_ref().filter(|list| list.voters().next().is_some())?;
-    let why = match (member.id.is_some_and(|id| list.may_lead(id)), member.heals) {
-        (false, _) => "it is not a voter, or has weight 0, and cannot lead: change that in the server list first",
-        (true, false) => "with selfHealing.enabled=false, run `oxkeeper recover --rejoin` on each other member",
-        (true, true) => return None,
-    };
-    Some(format!("{}: {why}", member.name.display()))
+    let advice = "with selfHealing.enabled=false, run `oxkeeper recover --rejoin` on each other member";
+    server_list(member).filter(|_| !member.heals).map(|_| format!("{}: {advice}", member.name.display()))
 }
 
 /// A member that waits for a leader's data may have saved a later state than any that a recovery could choose.
