@@ -117,7 +117,11 @@ impl Shortfall {
             false => (!has_watermark || state.is_some_and(is_recorded)).then_some(Excuse::Accepted),
         };
         let is_known_fuzzy = record.files.fuzzy == recovered.snapshot.as_ref().map(|(name, _)| name.zxid.0);
-        if fuzzy_end(recovered).is_some() && (is_known_fuzzy || matches!(excuse, Some(Excuse::NoLogs | Excuse::Copy))) {
+        // After a SNAP sync, a member has neither a log nor a watermark that could reveal a copy.
+        let is_after_sync = !has_watermark && !has_logs(disk, dirs) && state.is_some_and(|it| it.current.is_some());
+        if fuzzy_end(recovered).is_some()
+            && (is_known_fuzzy || is_after_sync || matches!(excuse, Some(Excuse::NoLogs | Excuse::Copy)))
+        {
             return Some(Shortfall { reached, excuse: excuse.or(Some(Excuse::Accepted)), is_fuzzy: true });
         }
         Some(Shortfall { reached: known?, excuse, is_fuzzy: false })
