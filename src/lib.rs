@@ -43,6 +43,7 @@
 #![cfg_attr(feature = "internal-docs", doc = include_str!("ARCHITECTURE.md"))]
 #![cfg_attr(simulator_only, allow(dead_code, unused_imports))]
 
+mod arbiter;
 #[cfg(not(simulator_only))]
 pub mod client;
 #[cfg(not(simulator_only))]

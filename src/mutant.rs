@@ -98,6 +98,9 @@ mutants! {
     LagDisconnects = "mild: a member that is behind disconnects its clients, although their leases run",
     ElectionRestartsTimeouts = "mild: every early election gives a dead client's session a new timeout",
     ProofsBehindWrites = "mild: writes queue on the links without a limit, and all heartbeats wait behind them",
+    RivalWritesIgnored = "a majority drops the writes that a member has taken on its own (R1)",
+    GenerationIgnored = "a member does not give way to a choice that has been served (R2)",
+    ForgottenChoiceWins = "a member gives way to a choice although it has served since the command (R3)",
 }
 
 #[cfg(any(test, feature = "simulation"))]

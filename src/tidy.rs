@@ -52,10 +52,14 @@ const RULES: &[(&str, &str)] = &[
         "mutant wire config security::auth policy::throttle disk telemetry::metrics consensus::zab consensus::election state::tree",
     ),
     ("reactor", "mutant wire policy security::auth telemetry::audit telemetry::metrics telemetry::talkers state"),
-    ("member", "mutant wire lineage config policy security::auth disk telemetry consensus state reactor"),
+    ("arbiter", "mutant wire lineage config disk consensus state::tree"),
+    ("member", "mutant wire config policy security::auth disk telemetry consensus state reactor arbiter"),
     ("disk::procedures", "mutant wire lineage config os disk consensus state"),
     ("server", "mutant wire config os policy security disk telemetry consensus survey state reactor member"),
-    ("simulation", "mutant wire config policy security::auth disk telemetry consensus state reactor member"),
+    (
+        "simulation",
+        "mutant wire lineage config policy security::auth disk telemetry consensus state reactor arbiter member",
+    ),
     ("commands::terminal", "wire::printable"),
     ("commands::output_file", "os::platform disk"),
     ("commands::bench", "wire config os::platform client"),
@@ -90,7 +94,7 @@ const RULES: &[(&str, &str)] = &[
 /// The modules and layers that run unchanged in the simulator.
 const PURE: &str = "wire policy security::mechanism security::auth security::kerberos::protocol \
                     telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::election \
-                    consensus::extension consensus::summary lineage state reactor member";
+                    consensus::extension consensus::summary lineage state reactor arbiter member";
 
 /// The parts of `std` that a pure module must not use. Atomic counters are allowed.
 const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";

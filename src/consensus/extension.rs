@@ -12,7 +12,7 @@
 //! A later version may add tags, and may append numbers to a field whose length is fixed. Readers skip both.
 
 use crate::consensus::election::Notification;
-use crate::consensus::summary::Summary;
+use crate::consensus::summary::{Recency, Summary};
 use crate::consensus::zab::{LinkId, Packet, ServerId, kind};
 use crate::wire::jute::{DecodeError, Encode, Reader};
 use crate::wire::proto::Zxid;
@@ -29,6 +29,8 @@ const MAGIC: &[u8] = b"OXK";
 const VERSION: u8 = 1;
 /// The scheme of the `authinfo` entry. Its id is the extension in Base64.
 const SCHEME: &str = "oxkeeper";
+/// The tag of the field that completes the summary before it.
+const RECENCY: i32 = 19;
 const FIELDS_MAX: usize = 64;
 /// The bytes of a notification before its configuration.
 const NOTIFICATION_HEAD: usize = 44;
@@ -70,6 +72,8 @@ pub enum Field {
     Summary(Box<Summary>),
     /// The last committed transaction that each voter has acknowledged.
     Progress(Vec<(ServerId, Zxid)>),
+    /// A quorum has compared its trees with the leader's after this transaction.
+    TreeConfirmed(Zxid),
     /// In LEADERINFO: the leader supports the additional write operations of ClickHouse Keeper.
     KeeperWrites,
     /// In an announcement: the sender accepts an ACK or a COMMIT that stands for several transactions.
@@ -194,6 +198,7 @@ impl Field {
             Field::Summary(summary) => (11, summary.to_numbers()),
             Field::Progress(pairs) => (12, pairs.iter().flat_map(|(voter, zxid)| [*voter, zxid.0]).collect()),
             Field::Receipts(pairs) => (10, pairs.iter().flat_map(|(session, zxid)| [*session, zxid.0]).collect()),
+            Field::TreeConfirmed(zxid) => (22, vec![zxid.0]),
             Field::KeeperWrites => (30, Vec::new()),
             Field::Cumulative => (31, Vec::new()),
             Field::HoldsClients => (32, Vec::new()),
@@ -237,6 +242,7 @@ impl Field {
             (11, _) => Field::Summary(Summary::from_numbers(numbers).ok_or(DecodeError::Value(11))?.into()),
             (12, pairs) => Field::Progress(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
+            (22, &[zxid, ..]) => Field::TreeConfirmed(Zxid(zxid)),
             (30, _) => Field::KeeperWrites,
             (31, _) => Field::Cumulative,
             (32, _) => Field::HoldsClients,
@@ -259,7 +265,7 @@ impl Field {
                 epoch,
                 sessions: pairs.chunks_exact(2).map(|pair| (pair[0], pair[1].clamp(0, MS_MAX))).collect(),
             },
-            (1..=9 | 13..=18 | 20 | 21, _) => return Err(DecodeError::Value(tag.into())),
+            (1..=9 | 13..=18 | 20..=22, _) => return Err(DecodeError::Value(tag.into())),
             _ => return Ok(None),
         }))
     }
@@ -268,7 +274,12 @@ impl Field {
 impl Extension {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = [MAGIC, &[VERSION]].concat();
-        for (tag, numbers) in self.0.iter().map(Field::to_numbers) {
+        let recency = |field: &Field| match field {
+            Field::Summary(summary) => Some((RECENCY, summary.recency?.to_numbers())),
+            _ => None,
+        };
+
+        for (tag, numbers) in self.0.iter().flat_map(|field| [field.to_numbers()].into_iter().chain(recency(field))) {
             tag.encode(&mut out);
             (size_of_val(&numbers[..]) as i32).encode(&mut out);
             numbers.iter().for_each(|number| number.encode(&mut out));
@@ -284,7 +295,10 @@ impl Extension {
         while !reader.is_empty() {
             let (tag, body) = (reader.int()?, reader.buffer()?.unwrap_or_default());
             let numbers = Vec::from_iter(body.as_chunks().0.iter().map(|number| i64::from_be_bytes(*number)));
-            fields.extend(Field::from_numbers(tag, &numbers)?);
+            match fields.last_mut() {
+                Some(Field::Summary(summary)) if tag == RECENCY => summary.recency = Recency::from_numbers(&numbers),
+                _ => fields.extend(Field::from_numbers(tag, &numbers)?),
+            }
             if fields.len() > FIELDS_MAX {
                 return Err(DecodeError::Length(fields.len() as i32));
             }
@@ -375,6 +389,7 @@ mod tests {
             Field::Departed,
             Field::Fingerprint(Zxid(1), [2, 3, u32::MAX]),
             Field::Dispute(2),
+            Field::TreeConfirmed(Zxid(3)),
             Field::PreVote(PreVote { question: Some(0), answers: vec![(2, 7)] }),
             Field::Deposed(Leadership { leader: 1, epoch: 2 }),
             Field::Claimant((3, None)),
@@ -398,8 +413,9 @@ mod tests {
             Field::Voter(VoterReport { wants_election: true, serving_epoch: 9, receives: vec![2, 3] }),
             Field::Summary(Box::new(Summary {
                 choice: Some(true),
+                recency: Some(Recency { choice_age_ms: -1, voids: 2, backs_choice: true, ..Recency::default() }),
                 rank: (1, Zxid(2)),
-                lineage: crate::lineage::Lineage::default().ending_at(Zxid(3)).chosen_at(4),
+                lineage: crate::lineage::Lineage::default().ending_at(Zxid(3)).in_generation(4),
                 ..Summary::default()
             })),
             Field::Progress(vec![(1, Zxid(2))]),

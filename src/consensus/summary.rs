@@ -36,6 +36,45 @@ pub struct Summary {
     /// recipient's data ends earlier, it has lost transactions.
     pub acknowledged: Zxid,
     pub lineage: Lineage,
+    /// It travels in a field of its own, which release 1.0.0 neither sends nor reads.
+    pub recency: Option<Recency>,
+}
+
+/// When and how the sender's data was chosen and served. Times travel as ages, so the clocks of the hosts may differ.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Recency {
+    /// The time since the command that began the lineage's generation.
+    pub choice_age_ms: i64,
+    pub service_age_ms: i64,
+    /// The generation of a pending choice since which the sender has served, or 0.
+    pub voids: i64,
+    /// The generation is that of another member's pending choice, whose data the sender continues.
+    pub backs_choice: bool,
+    /// The sender has taken writes as a standalone server, or has last served as the only voter.
+    pub has_served_alone: bool,
+    /// The last transaction after which a quorum is known to have had the sender's tree.
+    pub confirmed: Zxid,
+}
+
+impl Recency {
+    pub(super) fn to_numbers(self) -> Vec<i64> {
+        let [backs_choice, has_served_alone] = [self.backs_choice, self.has_served_alone].map(i64::from);
+        vec![self.choice_age_ms, self.service_age_ms, self.voids, backs_choice, has_served_alone, self.confirmed.0]
+    }
+
+    pub(super) fn from_numbers(numbers: &[i64]) -> Option<Recency> {
+        let &[choice_age_ms, service_age_ms, voids, backs, alone, confirmed] = numbers.first_chunk()?;
+        let [backs_choice, has_served_alone] = [backs != 0, alone != 0];
+
+        Some(Recency {
+            choice_age_ms,
+            service_age_ms,
+            voids,
+            backs_choice,
+            has_served_alone,
+            confirmed: Zxid(confirmed),
+        })
+    }
 }
 
 impl Summary {
@@ -43,11 +82,11 @@ impl Summary {
         let flags = [self.standing as i64, self.serves.into(), self.choice.map_or(-1, i64::from)];
         let zxids = [self.rank.1, self.committed, self.last_write, self.acknowledged].map(|zxid| zxid.0);
         let entries = self.lineage.entries().iter().flat_map(|entry| <[i64; 5]>::from(*entry));
-        flags.into_iter().chain([self.lineage.chosen_ms(), self.rank.0]).chain(zxids).chain(entries).collect()
+        flags.into_iter().chain([self.lineage.generation(), self.rank.0]).chain(zxids).chain(entries).collect()
     }
 
     pub(super) fn from_numbers(numbers: &[i64]) -> Option<Summary> {
-        let (&[standing, serves, choice, chosen_ms, epoch, last, committed, last_write, acknowledged], entries) =
+        let (&[standing, serves, choice, generation, epoch, last, committed, last_write, acknowledged], entries) =
             numbers.split_first_chunk()?;
         let standings = [Standing::Intact, Standing::New, Standing::Incomplete, Standing::Damaged];
         let entries = entries.as_chunks::<5>().0.iter().copied().map(Entry::from);
@@ -59,7 +98,8 @@ impl Summary {
             committed: Zxid(committed),
             last_write: Zxid(last_write),
             acknowledged: Zxid(acknowledged),
-            lineage: Lineage::new(entries.collect())?.chosen_at(chosen_ms),
+            lineage: Lineage::new(entries.collect())?.in_generation(generation),
+            recency: None,
         })
     }
 }

@@ -120,8 +120,10 @@ pub enum Relation {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     entries: Vec<Entry>,
-    /// When an operator last chose this history for the ensemble, on the wall clock; 0 if never.
-    chosen_ms: i64,
+    /// Each choice of the operator raises it; 0 if there was none. Release 1.0.0 takes it for the time of that choice,
+    /// so a command never sets it below the wall clock.
+    #[serde(rename = "chosen_ms")]
+    generation: i64,
 }
 
 impl Lineage {
@@ -129,19 +131,19 @@ impl Lineage {
     pub fn new(entries: Vec<Entry>) -> Option<Lineage> {
         let zxids = entries.iter().flat_map(|entry| [entry.after, entry.start, entry.last]);
         let is_valid = entries.len() <= ENTRIES_MAX && [Zxid::ZERO].into_iter().chain(zxids).is_sorted();
-        is_valid.then_some(Lineage { entries, chosen_ms: 0 })
+        is_valid.then_some(Lineage { entries, generation: 0 })
     }
 
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
-    pub fn chosen_ms(&self) -> i64 {
-        self.chosen_ms
+    pub fn generation(&self) -> i64 {
+        self.generation
     }
 
-    pub fn chosen_at(self, chosen_ms: i64) -> Lineage {
-        Lineage { chosen_ms, ..self }
+    pub fn in_generation(self, generation: i64) -> Lineage {
+        Lineage { generation, ..self }
     }
 
     pub fn end(&self) -> Zxid {
@@ -157,7 +159,7 @@ impl Lineage {
         // At the start of an epoch, keep the knowledge of where the one before ended.
         let begun = self.entries.iter().find(|entry| entry.start == end && end.counter() == 0 && end > Zxid::ZERO);
         entries.extend(begun.map(|entry| Entry { after: entry.after, ..Entry::unidentified(end) }));
-        Lineage { entries, chosen_ms: self.chosen_ms }
+        Lineage { entries, generation: self.generation }
     }
 
     /// This history, shortened or continued so that it ends at `end`.
@@ -214,7 +216,7 @@ impl Lineage {
         }
         let mut entries = [&self.entries[..], &other.entries[..]].concat();
         entries.sort_by_key(|entry| (entry.start, entry.after));
-        let mut merged = Lineage { entries: Vec::new(), chosen_ms: self.chosen_ms.max(other.chosen_ms) };
+        let mut merged = Lineage { entries: Vec::new(), generation: self.generation.max(other.generation) };
         for mut entry in entries {
             match merged.entries.last_mut() {
                 Some(last) if last.start == entry.start => {
@@ -231,7 +233,7 @@ impl Lineage {
             }
             merged.push(entry);
         }
-        Some(Lineage::new(merged.entries)?.chosen_at(merged.chosen_ms))
+        Some(Lineage::new(merged.entries)?.in_generation(merged.generation))
     }
 
     /// A transaction of this history that `loaded` leaves out, although it has the epoch that follows. `entered` is an
@@ -250,7 +252,7 @@ impl Lineage {
         let head = |entry: &Entry| (entry.after, entry.start, entry.id);
         self.entries.iter().map(head).eq(earlier.entries.iter().map(head))
             && self.end() >= earlier.end()
-            && self.chosen_ms == earlier.chosen_ms
+            && self.generation == earlier.generation
     }
 
     /// Whether this history has all transactions of `other`.

@@ -108,7 +108,7 @@ fn partial_knowledge_never_gives_a_wrong_answer() {
 
 #[test]
 fn the_stored_form_is_stable() {
-    let text = serde_json::to_string(&of(&[(1, 1, 2)]).chosen_at(3)).unwrap();
+    let text = serde_json::to_string(&of(&[(1, 1, 2)]).in_generation(3)).unwrap();
     assert_eq!(text, r#"{"entries":[[0,4294967296,2268444099,4294967298,1039450219]],"chosen_ms":3}"#);
 }
 

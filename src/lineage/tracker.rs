@@ -16,8 +16,10 @@ pub(super) fn hash(numbers: [i64; 3]) -> Identity {
 #[derive(Debug, Default)]
 pub struct Tracker {
     lineage: Lineage,
-    /// The zxid and the time of the last transaction that may have changed a znode at a client's request.
-    last_write: Option<(Zxid, i64)>,
+    /// The last transaction that may have changed a znode at a client's request.
+    last_write: Option<Zxid>,
+    /// The time of the last transaction of any kind.
+    pub last_time_ms: Option<i64>,
 }
 
 impl Tracker {
@@ -27,10 +29,12 @@ impl Tracker {
         let (zxid, id) = (header.zxid(), hash([header.time_ms, header.client_id, (header.cxid & i32::MAX).into()]));
         match OpCode(header.op) {
             OpCode::CREATE_SESSION | OpCode::CLOSE_SESSION | OpCode::ERROR => {
-                self.last_write.get_or_insert((before, 0));
+                self.last_write.get_or_insert(before);
             }
-            _ => self.last_write = Some((zxid, header.time_ms)),
+            _ => self.last_write = Some(zxid),
         }
+        self.last_time_ms = Some(header.time_ms);
+
         match self.lineage.entries.last_mut() {
             Some(entry) if entry.start.epoch() == zxid.epoch() => (entry.last, entry.last_id) = (zxid, id),
             _ if zxid.counter() == 1 => {
@@ -46,8 +50,8 @@ impl Tracker {
         self.lineage.ending_at(last)
     }
 
-    /// The zxid after which no client has changed a znode, and the time of that change, or 0 if it is in the snapshot.
-    pub fn last_write(&self, last: Zxid) -> (Zxid, i64) {
-        self.last_write.unwrap_or((last, 0))
+    /// The zxid after which no client has changed a znode.
+    pub fn last_write(&self, last: Zxid) -> Zxid {
+        self.last_write.unwrap_or(last)
     }
 }

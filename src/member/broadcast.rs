@@ -7,6 +7,7 @@ use super::role::{Leading, Phase, Role, Stage};
 use super::sessions::moved_session;
 use super::{Disconnect, Fatal, Member, Output, Process, SharedTree, Step};
 use crate::consensus::extension::{self, Field};
+use crate::consensus::membership::parse;
 use crate::consensus::zab::{self, LEADER, LinkId, Packet, ServerId, kind};
 use crate::disk::EpochFile;
 use crate::wire::jute::Reader;
@@ -204,7 +205,7 @@ impl<S: SharedTree> Step<'_, S> {
             }
             let what = packet.kind;
             // Nothing is logged after the end of the role, or this log could be ahead of the designated leader's.
-            if self.member.ending.is_some() || what == kind::LEADERINFO && !self.accepts_epoch(packet.zxid.0 >> 32) {
+            if self.member.ending.is_some() {
                 break;
             }
             if what == extension::PACKET {
@@ -216,7 +217,7 @@ impl<S: SharedTree> Step<'_, S> {
             }
             self.note_announcement(LEADER, &packet);
             self.examine_leader(&packet);
-            if self.member.ending.is_some() {
+            if self.member.ending.is_some() || what == kind::LEADERINFO && !self.accepts_epoch(packet.zxid.0 >> 32) {
                 break;
             }
             self.member.count_commit(&packet);
@@ -260,7 +261,6 @@ impl<S: SharedTree> Step<'_, S> {
     /// would lose if this server won an election. An epoch that the votes do not name yet is not established, and has
     /// no data.
     fn accepts_epoch(&mut self, epoch: i64) -> bool {
-        self.forget_observed_epochs();
         let (now_ms, epochs) = (self.now.ms(), self.member.role.as_learner().epochs);
         let (pause_ms, sync_ms) = (self.member.settings.check_interval_ms, self.member.settings.times.sync_ms);
         let quorum = self.member.quorum();
@@ -269,7 +269,7 @@ impl<S: SharedTree> Step<'_, S> {
             let is_established = quorum.election.vote().epoch == epoch;
             let has_lasted = is_established && now_ms - *quorum.stale_leaders_since_ms.get_or_insert(now_ms) >= sync_ms;
             if has_lasted && self.member.settings.self_healing {
-                self.refuse_older_epoch(epochs.current, epoch);
+                self.check_leader::<()>(|arbiter, _| Err(arbiter.refuse_older_epoch(epochs.current, epoch)));
             } else if has_lasted {
                 self.emit(Output::Fatal(Fatal::ForeignData { own_epoch: epochs.current, leader_epoch: epoch }));
             }
@@ -357,7 +357,13 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Send { link: LEADER, .. } if self.member.digests.is_leaving => {}
             zab::Output::Send { link, packet } => self.send(link, packet),
             zab::Output::Close { link, why } => self.close_link(link, Some(why)),
-            zab::Output::WriteEpoch(file, epoch) => self.write_epoch(file, epoch),
+            zab::Output::WriteEpoch(EpochFile::Accepted, epoch) => {
+                self.arbitrate(|arbiter, facts| arbiter.accept_epoch(facts, epoch))
+            }
+            zab::Output::WriteEpoch(EpochFile::Current, epoch) => {
+                let leads = self.member.role.leading().is_some();
+                self.arbitrate(|arbiter, facts| arbiter.enter_epoch(facts, epoch, leads));
+            }
             zab::Output::Append { zxid, record } => self.append_proposal(zxid, record),
             // The driver syncs every group of appended records without being asked.
             zab::Output::Flush => {}
@@ -377,7 +383,9 @@ impl<S: SharedTree> Step<'_, S> {
             zab::Output::Synced => self.sync_answered(),
             zab::Output::Revalidated(data) => self.revalidated(&data),
             zab::Output::Seen(text) => {
-                self.server_list_seen(&text);
+                if !self.member.is_in_epoch() && self.member.role.learning().is_some() {
+                    self.arbitrate(|arbiter, _| arbiter.server_list_seen(parse(&text).ok()));
+                }
                 self.configuration_proposed(&text);
             }
             zab::Output::Activate { text: Some(text), leader } => self.configuration_committed(&text, leader),

@@ -1,10 +1,11 @@
 //! Compares a learner's tree with its leader's: by the digest in each transaction, and under a leader with the extension
 //! also by the fingerprint, in each sync and once a tick. Samples the digest for the `hash` command.
 //!
-//! Must not decide what follows from a mismatch: [`super::divergence`] does.
+//! Must not decide what follows from a mismatch: the arbiter does.
 
 use super::role::{Role, Stage};
 use super::{SharedTree, Step};
+use crate::arbiter::Mismatch;
 use crate::consensus::extension::{Extension, Field};
 use crate::consensus::zab::{LEADER, LinkId};
 use crate::mutant::{self, Mutant};
@@ -45,23 +46,10 @@ pub(super) struct Digests {
     expected: Option<(Zxid, Fingerprint)>,
     /// When this server next sends its fingerprint to its learners.
     share_ms: i64,
-}
-
-/// The trees differ after the transaction `zxid`.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Mismatch {
-    pub zxid: Zxid,
-    is_of_znodes: bool,
-    /// Only the session tables differ.
-    pub is_of_sessions: bool,
-    /// A leader without a lineage has sent transactions of earlier epochs that do not fit this tree.
-    pub may_be_foreign: bool,
-}
-
-impl Mismatch {
-    pub fn of_digest(zxid: Zxid, may_be_foreign: bool) -> Self {
-        Mismatch { zxid, is_of_znodes: true, is_of_sessions: false, may_be_foreign }
-    }
+    /// On a leader: the zxid of that fingerprint, and the round of pings that follows it.
+    shared: Option<(Zxid, i64)>,
+    /// On a learner: the zxid of the last fingerprint that was equal to the leader's.
+    pub matched: Zxid,
 }
 
 /// The result of the last repair in the current role.
@@ -175,6 +163,9 @@ impl Digests {
         {
             let own = self.own[index].1;
             self.comparisons += 1;
+            if own == leaders {
+                self.matched = at;
+            }
             let differs = [own.znodes != leaders.znodes, own.acls != leaders.acls, own.sessions != leaders.sessions];
             self.note_exact(at, differs, readings);
         }
@@ -260,10 +251,20 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// Runs with the periodic checks.
     pub(super) fn share_fingerprint(&mut self) {
+        // A follower that finds a mismatch leaves, and answers no later ping.
+        if let Some(leading) = self.member.role.leading()
+            && let Some((zxid, _)) = self.member.digests.shared.take_if(|(_, round)| leading.leader.has_led_in(*round))
+        {
+            self.member.quorum().arbiter.tree_confirmed(zxid);
+        }
+
         if self.now.ms() >= self.member.digests.share_ms && !self.has_faulty_tree() {
             self.member.digests.share_ms = self.now.ms() + self.member.settings.times.tick_ms;
             for link in self.member.extended_links().into_iter().filter(|link| *link != LEADER) {
                 self.send_fingerprint(link);
+            }
+            if let Some(leading) = self.member.role.leading().filter(|_| self.member.is_in_epoch()) {
+                self.member.digests.shared.get_or_insert((self.shared.read(Tree::zxid), leading.leader.next_round()));
             }
         }
     }

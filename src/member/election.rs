@@ -68,18 +68,15 @@ impl<S: SharedTree> Step<'_, S> {
         let now_ms = self.now.ms();
         self.forget_lost_configuration();
         self.review_dispute();
-        let may_be_read = !self.member.is_partial
-            && self.member.quorum().healing.trusts_data()
-            && self.member.quorum().divergence.guard().is_none();
         let Role::Looking(leaderless, looking) = &mut self.member.role else { unreachable!("the caller has checked") };
         let (redial_ms, report_ms) = (now_ms + EARLY_REDIAL_MS, now_ms + ORDINARY_ELECTION_MS);
         *looking = Looking::Voting { since_ms: now_ms, redial_ms, report_ms };
-        if let Some(after_ms) = self.member.settings.read_only_after_ms.filter(|_| may_be_read) {
+        if let Some(after_ms) = self.member.settings.read_only_after_ms.filter(|_| !self.member.is_partial) {
             leaderless.read_only = ReadOnly::DueAt(now_ms + after_ms);
         }
         let last = leaderless.history.last();
         assert!(leaderless.history.logged() >= last, "D9: the vote names {last}, which is not on disk");
-        let (last, epoch) = self.member.quorum().own_vote(last);
+        let (last, epoch) = self.member.quorum().arbiter.vote(last);
         self.step_election(|election, out| election.look(last, epoch, now_ms, out));
         let quorum = self.member.quorum();
         if let Some(failed) = quorum.failover.avoided_leader() {
@@ -89,6 +86,7 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     pub(super) fn vote_received(&mut self, from: ServerId, notification: &Notification, extension: Option<&Extension>) {
+        self.member.quorum().arbiter.note_contact(from, self.now.ms());
         if self.extension_from_voter(from, extension) {
             return;
         }
@@ -103,10 +101,11 @@ impl<S: SharedTree> Step<'_, S> {
         if voter.is_some() && quorum.failover.set_aside(from, notification) {
             return;
         }
-        if quorum.divergence.shuns(voter, notification, now_ms) {
+        if quorum.arbiter.disputes.shuns(voter, notification, now_ms) {
             // Only a new round withdraws a vote.
             let candidate = quorum.election.vote().leader;
-            if quorum.election.state() == PeerState::Looking && quorum.divergence.is_supporter(candidate, now_ms) {
+            if quorum.election.state() == PeerState::Looking && quorum.arbiter.disputes.is_supporter(candidate, now_ms)
+            {
                 let voters = quorum.election.membership().clone();
                 self.restart_election(voters);
             }
@@ -133,7 +132,7 @@ impl<S: SharedTree> Step<'_, S> {
     /// The configuration has changed. An election that is running starts over.
     pub(super) fn restart_election(&mut self, voters: election::Membership) {
         let (last, now_ms) = (self.member.role.history().last(), self.now.ms());
-        let (last, epoch) = self.member.quorum().own_vote(last);
+        let (last, epoch) = self.member.quorum().arbiter.vote(last);
         self.step_election(|election, out| election.install(voters, last, epoch, now_ms, out));
     }
 
@@ -198,9 +197,9 @@ impl<S: SharedTree> Step<'_, S> {
         if !self.member.quorum().membership.observes() {
             self.member.metrics.readings.record(metrics::ELECTION_TIME, took_ms);
         }
-        self.note_elected();
         let quorum = self.member.quorum();
-        if leader == quorum.me && !(quorum.healing.may_lead() && quorum.divergence.may_lead()) {
+        quorum.arbiter.note_elected(quorum.election.vote(), quorum.election.membership().voters());
+        if leader == quorum.me && !quorum.arbiter.may_lead() {
             // Followers that have not noticed this server's restart still name it.
             quorum.election.rest();
             self.look(leaderless, self.now.ms() + self.member.settings.check_interval_ms);

@@ -5,9 +5,6 @@ use super::role::{Phase, Role};
 use super::{Member, SharedTree, Step};
 use crate::consensus::zab::ServerId;
 
-/// With fewer zxids left, a leader starts a new epoch. Zab itself ends the epoch at half of this.
-const ZXIDS_LEFT_MIN: u32 = 1 << 25;
-
 impl Member {
     /// The follower to which this leader can hand over: the `wanted` one, or the one that has logged most.
     pub fn successor(&self, wanted: Option<ServerId>) -> Result<ServerId, String> {
@@ -47,7 +44,7 @@ impl<S: SharedTree> Step<'_, S> {
     pub(super) fn renew_epoch_if_due(&mut self) {
         let Some(leading) = self.member.role.leading() else { return };
         if matches!(leading.phase, Phase::Serving(_))
-            && leading.leader.history().last().counter() > u32::MAX - ZXIDS_LEFT_MIN
+            && leading.leader.history().last().counter() > self.member.settings.epoch_zxids_max
         {
             tracing::info!("the zxid counter of this epoch is nearly exhausted; starting a new epoch");
             let me = self.member.quorum().me;

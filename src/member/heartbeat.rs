@@ -292,7 +292,11 @@ impl<S: SharedTree> Step<'_, S> {
                 Field::Leader(report) => self.member.role.as_learner().news.report = report,
                 Field::Claimant(claimant) => self.member.role.as_learner().news.claimant = Some(claimant),
                 Field::LeaderTimeout(ms) => self.member.role.as_learner().news.leader_timeout_ms = ms,
-                Field::Progress(voters) => self.progress_reported(&voters),
+                Field::Progress(voters) => self.member.progress_reported(&voters),
+                Field::TreeConfirmed(zxid) => {
+                    let zxid = zxid.min(self.member.digests.matched);
+                    self.member.quorum().arbiter.tree_confirmed(zxid);
+                }
                 _ => {}
             }
         }

@@ -3,13 +3,14 @@
 use super::reconfig::put_configuration;
 use super::role::Stage;
 use super::{Job, Output, SharedTree, Step};
+use crate::arbiter::Arbiter;
 use crate::reactor::CloseReason;
 use crate::state::tree::Tree;
 use crate::wire::proto::{Zxid, path};
 
 impl<S: SharedTree> Step<'_, S> {
     pub(super) fn truncate(&mut self, zxid: Zxid) {
-        if self.accepts_sync_to(zxid) {
+        if self.check_leader(|arbiter, facts| arbiter.check_sync_to(zxid, facts.now_ms)).is_some() {
             self.truncate_held(zxid);
             self.begin_file_job(Job::Truncate(zxid, self.member.hold.is_some()));
         }
@@ -17,7 +18,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn receive_snapshot(&mut self, zxid: Zxid) {
         let link = self.member.role.as_learner().link;
-        if self.accepts_sync_to(zxid) {
+        if self.check_leader(|arbiter, facts| arbiter.check_sync_to(zxid, facts.now_ms)).is_some() {
             self.give_up_hold(
                 CloseReason::SnapshotSync,
                 "a snapshot does not show what became of their requests and watches",
@@ -53,18 +54,24 @@ impl<S: SharedTree> Step<'_, S> {
             self.end_role(why);
         }
         if let Some(why) = loss {
-            self.data_lost(why);
+            self.arbitrate(|arbiter, _| arbiter.data_lost(why));
+            self.give_up_hold(CloseReason::DataInDoubt, "this server's files are damaged");
+            self.end_role("this server's files are damaged");
         }
         if self.member.ending.is_none() && self.member.role.learning().is_some() {
-            self.sync_base_reached();
+            self.arbitrate(Arbiter::adopt_history);
         }
     }
 
     pub(super) fn snapshot_received(&mut self, mut tree: Tree) {
-        if !self.accepts_snapshot(&tree) {
+        if self.check_leader(|arbiter, _| arbiter.check_snapshot(&tree)).is_none() {
             return self.emit(Output::Job(Job::Reload));
         }
-        self.prepare_for_snapshot(&tree);
+        if self.member.quorum().arbiter.disputes.opponent().is_some() {
+            self.member.digests.repaired();
+        }
+        self.arbitrate(|arbiter, _| arbiter.prepare_for_snapshot(tree.zxid()));
+
         if !self.member.engine.rules().reconfig {
             put_configuration(&self.member.quorum().membership, &mut tree, self.now.wall_ms);
         }
@@ -87,7 +94,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn snapshot_installed(&mut self) {
         self.files_replaced();
-        self.sync_base_reached();
+        self.arbitrate(Arbiter::adopt_history);
     }
 
     fn files_replaced(&mut self) {

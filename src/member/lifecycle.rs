@@ -89,10 +89,14 @@ impl<S: SharedTree> Step<'_, S> {
         self.leave_read_only(leaderless.read_only);
         let (now_ms, times) = (self.now.ms(), self.member.settings.times);
         let Leaderless { history, epochs, .. } = leaderless;
-        let safeguards = self.member.safeguards(history.last());
         self.member.digests.begin_role();
         let (quorum, mut out) = (self.member.quorum(), Vec::new());
         quorum.stale_leaders_since_ms = None;
+        let safeguards = quorum.arbiter.safeguards(
+            history.last(),
+            quorum.membership.active(),
+            quorum.election.membership().voters(),
+        );
         let term = quorum.membership.term();
         let leader = Leader::with_safeguards(quorum.me, term, (history, epochs), safeguards, times, now_ms, &mut out);
         let (phase, warn_ms) = (Phase::Establishing, now_ms + times.sync_ms);
@@ -114,7 +118,9 @@ impl<S: SharedTree> Step<'_, S> {
             self.member.digests.snapshot_completed(self.member.pending.last_zxid());
         }
         self.begin_leases();
-        self.healed();
+        let own_list = self.member.role.leading().is_some().then(|| self.member.quorum().membership.active().clone());
+        self.arbitrate(|arbiter, _| arbiter.begin_serving(own_list.as_ref()));
+
         if let Role::Leading(leading) = &mut self.member.role {
             assert!(self.member.pending.is_empty(), "epoch {epoch} begins with unapplied transactions");
             self.shared.write(|tree| tree.set_zxid(epoch_start));
@@ -252,17 +258,28 @@ impl<S: SharedTree> Step<'_, S> {
                     history.reset(committed);
                 }
                 let mut epochs = epochs.expect("a member of an ensemble reads its epochs");
-                self.epochs_read(&mut epochs, last);
+                let list = self.member.quorum().membership.last_seen().clone();
+                self.arbitrate_at(last, |arbiter, facts| arbiter.epochs_read(facts, &mut epochs, &list));
                 self.look(Leaderless { history, epochs, read_only: ReadOnly::Off }, not_before_ms);
             }
             Next::Restore(tree) => self.replace_data(history, tree),
         }
     }
 
-    /// Serves read-only clients if there has been no leader for long enough (`ReadOnlyZooKeeperServer`).
+    /// Serves read-only clients if there has been no leader for long enough (`ReadOnlyZooKeeperServer`), and no guard
+    /// puts the data in doubt.
     pub(super) fn read_only_if_due(&mut self) {
         let (Role::Looking(leaderless, _) | Role::Connecting(leaderless, _)) = &mut self.member.role else { return };
-        if matches!(leaderless.read_only, ReadOnly::DueAt(at_ms) if self.now.ms() >= at_ms) {
+        let may_be_read = self.member.quorum.as_ref().is_some_and(|quorum| quorum.arbiter.may_be_read());
+        if let Some(after_ms) =
+            self.member.settings.read_only_after_ms.filter(|_| !may_be_read && leaderless.read_only != ReadOnly::Off)
+        {
+            let before = std::mem::replace(&mut leaderless.read_only, ReadOnly::DueAt(self.now.ms() + after_ms));
+            if before == ReadOnly::On {
+                self.leave_read_only(before);
+                self.publish_status();
+            }
+        } else if matches!(leaderless.read_only, ReadOnly::DueAt(at_ms) if self.now.ms() >= at_ms) {
             assert!(!self.member.is_partial, "an incomplete SNAP sync is never read");
             leaderless.read_only = ReadOnly::On;
             if self.member.hold.is_some() {

@@ -1,5 +1,5 @@
 //! Verifies the tree's memory in the background, and rebuilds a tree that has a fault from the files. The server has no
-//! role and no clients meanwhile. Must not decide which of two members is right: [`super::divergence`] does.
+//! role and no clients meanwhile. Must not decide which of two members is right: the arbiter does.
 
 use super::reconfig::put_configuration;
 use super::role::{Flushing, Next, Role};
@@ -105,7 +105,8 @@ impl<S: SharedTree> Step<'_, S> {
         tree.swap_tracker(&mut rebuild.tracker);
         if let Some(quorum) = &mut self.member.quorum {
             put_configuration(&quorum.membership, &mut tree, self.now.wall_ms);
-            self.review_rebuilt_tree(tree.fingerprint() != rebuild.fingerprint);
+            quorum.arbiter.tree_rebuilt(tree.fingerprint() != rebuild.fingerprint);
+            self.carry_out_arbitration();
         }
         self.replace_tree(tree, self.member.is_partial);
         self.member.ending = None;

@@ -7,10 +7,10 @@
 //! A read enters the core only if a later write of its connection carries it. A write passes through [`requests`], then
 //! [`admission`] and [`propose`] on a leader or [`forward`] on a learner, then [`broadcast`], and ends in [`apply`].
 //! A change of role passes through [`lifecycle`], [`election`] and [`dial`], and then [`sync`] on the leader and [`install`] on the
-//! learner. [`healing`] protects the ensemble from members that have lost data. [`hold`] keeps clients
+//! learner. [`healing`] drives the arbiter, which decides whose data counts. [`hold`] keeps clients
 //! connected between two roles, and [`handover`] is a planned change of the leader. [`heartbeat`] drives [`lease`]
 //! and [`claims`], and [`supervision`] drives [`failover`], [`slow_disk`] and [`health`]. [`digests`] and [`memory`] find a
-//! wrong tree, and [`divergence`] decides whose it is.
+//! wrong tree, and [`divergence`] acts on that.
 //!
 //! State belongs to types with private fields, such as `HeldClients`, `Forwarding`, `LearnerSessions`, `SessionExpiry` and
 //! `Leases`. The methods of [`Step`] connect these types and emit their results.
@@ -28,7 +28,6 @@ mod divergence;
 mod election;
 mod failover;
 mod forward;
-mod guard;
 mod handover;
 mod healing;
 mod health;
@@ -61,15 +60,15 @@ mod sync;
 mod tests;
 mod voter_reports;
 
+pub use crate::arbiter::{Guard, SPLIT_ADVICE, binds, recovery_advice, shortfall};
 pub use contacts::Contacts;
-pub use guard::{Guard, recovery_advice};
-pub use healing::{binds, shortfall};
 pub use health::{Cause, Health, Sickness};
 pub use io::*;
 pub use metrics::{ms, record_age};
 pub use settings::Settings;
 pub use stall::Stall;
 
+use crate::arbiter::{self, Arbiter};
 use crate::consensus::election::Election;
 use crate::consensus::membership::Membership;
 use crate::consensus::zab::{History, ServerId};
@@ -151,8 +150,8 @@ struct Quorum {
     me: ServerId,
     election: Election,
     membership: Membership<()>,
-    healing: healing::Healing,
-    divergence: divergence::Divergence,
+    arbiter: Arbiter,
+    guard_log: healing::GuardLog,
     failover: failover::Failover,
     reports: voter_reports::VoterReports,
     disk: slow_disk::DiskLag,
@@ -182,13 +181,21 @@ impl Quorum {
     ) -> Self {
         let mut election = Election::new(membership.me(), reconfig::voters(&membership), settings.notification_pauses);
         election.rest();
+        let rules = arbiter::Settings {
+            me: membership.me(),
+            is_enabled: settings.self_healing,
+            force_sync: settings.force_sync,
+            has_oracle: settings.oracle,
+            times: settings.times,
+            pause_min_ms: settings.check_interval_ms,
+            silence_max_ms: settings.times.sync_ms.max(3 * settings.health.unit_ms),
+        };
+
         Quorum {
             me: membership.me(),
             election,
-            divergence: divergence::Divergence::new(
-                markers.state.as_ref().and_then(|it| it.disputed).filter(|_| loss.is_none()),
-            ),
-            healing: healing::Healing::new(markers, loss, tree, &membership),
+            arbiter: Arbiter::new(rules, markers, loss, tree, membership.active()),
+            guard_log: Default::default(),
             failover: failover::Failover::new(membership.me(), settings.health),
             reports: voter_reports::VoterReports::new(settings.health),
             disk: Default::default(),

@@ -122,7 +122,7 @@ impl Member {
                 self.hold.as_ref().map_or(0, HeldClients::connections) as f64,
             );
             readings.set_own(metrics::TREE_COMPARISONS_TOTAL, "", self.digests.comparisons as f64);
-            readings.set_own(metrics::REPAIRS_TOTAL, "", f64::from(quorum.healing.repairs));
+            readings.set_own(metrics::REPAIRS_TOTAL, "", f64::from(quorum.arbiter.repairs()));
         }
         readings.set_own(metrics::QUEUE_LENGTH, "commit", self.pending.len() as f64);
         let last = self.role.leading().map_or(tree_zxid.max(self.status.epoch_start), |_| self.engine.zxid());

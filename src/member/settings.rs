@@ -89,6 +89,8 @@ pub struct Settings {
     pub self_healing: bool,
     /// `forceSync`.
     pub force_sync: bool,
+    /// After this many transactions a leader starts a new epoch. Zab itself ends the epoch when half of the rest is used.
+    pub epoch_zxids_max: u32,
     /// `holdClients.enabled`.
     pub holds_clients: bool,
     /// `leaderServes`.
@@ -163,6 +165,7 @@ impl Settings {
             has_key_scheme: config.auth_schemes().contains(crate::security::auth::key::SCHEME),
             refuses_sequence_overflow: config.sequence_overflow_refuse(),
             keeper_extensions: config.keeper_extensions_enabled(),
+            epoch_zxids_max: u32::MAX - (1 << 25),
             self_healing: config.self_healing_enabled(),
             force_sync: config.force_sync,
             holds_clients: config.hold_clients_enabled(),

@@ -112,7 +112,9 @@ impl<S: SharedTree> Step<'_, S> {
 
     /// The first step runs from the timer, after the remaining outputs of Zab's current step.
     pub(super) fn begin_sync(&mut self, link: LinkId, member: ServerId, peer: Zxid) {
-        let sends_snapshot = self.member.settings.force_snapshot_sync || self.must_send_snapshot(link, peer);
+        let has_extension = self.learner_links().has_extension(link);
+        let sends_snapshot = self.member.settings.force_snapshot_sync
+            || self.arbitrate(|arbiter, facts| arbiter.must_send_snapshot(facts, peer, has_extension));
         let catch_up = match self.learner_links().introduction(link).truncation {
             _ if sends_snapshot => CatchUp::new(Zxid(-1)),
             Some(to) => {

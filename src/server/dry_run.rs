@@ -14,7 +14,7 @@ use crate::consensus::zab::Voters;
 use crate::disk::markers::{MemberState, Phase};
 use crate::disk::procedures::Storage;
 use crate::disk::{Disk, DryDisk, StoreError, process_scan};
-use crate::member::{binds, recovery_advice};
+use crate::member::{SPLIT_ADVICE, binds, recovery_advice};
 use crate::os::resolver::look_up;
 use crate::state::tree::NodeId;
 use crate::wire::proto::{Zxid, acl};
@@ -125,10 +125,10 @@ fn predict(storage: &Storage<DryDisk>, state: &MemberState, me: i64, last: Zxid)
     let lists = state.server_lists.iter().filter_map(|text| parse(text.as_bytes()).ok());
     let binding =
         lists.filter(|list| !is_from_reconfig(active) && binds(list, active, me)).map(|list| Voters::of(&list));
-    for earlier in binding.filter(|earlier| !earlier.is_quorum(|id| active.members.contains_key(&id))) {
+    for earlier in binding.filter(|earlier| earlier.is_quorum(|id| !active.members.contains_key(&id))) {
         predictions.push(format!(
-            "this member would not lead (earlier_voters): the server list has no majority of the earlier voters {:?}, \
-             which may have another leader. If they are stopped for good, {recover}",
+            "this member would not lead (earlier_voters): the server list leaves out a quorum of the earlier voters {:?}, \
+             which may have another leader. If they are stopped for good, {recover}. {SPLIT_ADVICE}",
             Vec::from_iter(earlier.ids()),
         ));
     }
@@ -143,8 +143,8 @@ fn predict(storage: &Storage<DryDisk>, state: &MemberState, me: i64, last: Zxid)
         ));
     } else if let Some(after) = state.standalone_writes_after(last) {
         predictions.push(format!(
-            "a standalone server wrote to this member's data after {after}. Start this member before the others: its \
-             writes are kept only if they have committed none since. To keep them in any case, stop all members and run \
+            "a standalone server wrote to this member's data after {after}. Start this member before the others: if \
+             they have other writes, they then wait for you. To keep this member's writes in any case, stop all members and run \
              `oxkeeper recover --yes {config_file}` here"
         ));
     }
@@ -156,12 +156,12 @@ fn predict(storage: &Storage<DryDisk>, state: &MemberState, me: i64, last: Zxid)
 pub(crate) fn describe_choice(state: &MemberState, config_file: &str) -> Option<String> {
     let Phase::Chosen { rolls_back } = state.phase else { return None };
     // Earlier releases recorded no time.
-    let time = jiff::Timestamp::from_millisecond(state.lineage.chosen_ms()).ok().filter(|it| it.as_millisecond() > 0);
+    let time = jiff::Timestamp::from_millisecond(state.time_of_choice()).ok().filter(|it| it.as_millisecond() > 0);
     let when = time.map_or_else(String::new, |time| format!(" at {time}"));
-    let exception = if rolls_back { "" } else { ", or one of them has all of this data and more" };
+    let exception = if rolls_back { "" } else { " or has all of this data and more" };
     Some(format!(
         "a restore or recovery chose this data for the whole ensemble{when}. Starting this member replaces the data of \
-         the others, unless they already serve or have written since{exception}. To give up the choice and take their \
+         the others, unless one of them has served since{exception}. To give up the choice and take their \
          data, run `oxkeeper recover --rejoin --yes {config_file}` while this member is stopped"
     ))
 }

@@ -14,10 +14,10 @@ use crate::mutant::{self, Mutant};
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use leadership_check::LeadershipChecks;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 pub use leadership_check::Client;
-pub(crate) use safeguards::{Safeguards, Shortfall};
+pub(crate) use safeguards::{Introduction, Safeguards, Shortfall};
 
 /// The leader steps down when only this many zxids of its epoch are left, so that the counter never overflows.
 const ZXIDS_LEFT: u32 = 1 << 24;
@@ -149,7 +149,7 @@ struct Link {
     /// See [`Leader::commit_cumulatively`].
     is_cumulative: bool,
     /// See [`Leader::introduce`].
-    introduction: Option<safeguards::Introduction>,
+    introduction: Option<Introduction>,
 }
 
 impl Link {
@@ -187,8 +187,6 @@ pub struct Leader {
     /// The members whose ACKEPOCH counts. The value is false for an observer.
     accepted: BTreeMap<ServerId, bool>,
     safeguards: Safeguards,
-    /// Members that have no data of this ensemble, or may have lost transactions that they had acknowledged.
-    empty: BTreeSet<ServerId>,
     /// The last zxid that each voter has acknowledged on its latest connection. Includes this server's own log.
     logged: BTreeMap<ServerId, Zxid>,
     links: BTreeMap<LinkId, Link>,
@@ -243,7 +241,6 @@ impl Leader {
         out: &mut Vec<Output>,
     ) -> Self {
         let mut leader = Leader {
-            empty: BTreeSet::from_iter((epochs.current <= 0 || safeguards.is_incomplete).then_some(me)),
             initial: safeguards.rank.unwrap_or((epochs.current, history.last())),
             safeguards,
             epoch: epochs.accepted + 1,
@@ -288,7 +285,6 @@ impl Leader {
             reported: BTreeMap::new(),
             accepted: BTreeMap::new(),
             safeguards: Safeguards::default(),
-            empty: BTreeSet::new(),
             logged: BTreeMap::new(),
             links: BTreeMap::new(),
             encoder: Encoder::default(),
@@ -593,7 +589,8 @@ impl Leader {
         };
         let alone = self.granted_alone();
         let next = self.next.as_ref().is_none_or(|(_, next)| next.voters.decide(alone, is_synced));
-        let quorum = self.active.voters.decide(alone, is_synced) && next && self.earlier_voters_agree(is_synced);
+        let quorum =
+            self.active.voters.decide(alone, is_synced) && next && self.safeguards.earlier_voters_agree(is_synced);
         if self.phase != Phase::Synchronization || !quorum && !mutant::is(Mutant::ServesBeforeQuorum) {
             return;
         }

@@ -20,7 +20,7 @@ mod voters;
 
 pub use history::{History, Lacks, Plan};
 pub use leader::{Client, Leader, Learners, Membership, Pending};
-pub(crate) use leader::{Safeguards, Shortfall};
+pub(crate) use leader::{Introduction, Safeguards, Shortfall};
 pub use learner::{LEADER, Learner};
 pub(crate) use packet::Encoder;
 pub use packet::{PROTOCOL, Packet, kind};

@@ -1,12 +1,12 @@
 //! Stores the state record ([`MemberState`] and [`FileNotes`]) and the last committed transaction in files that Apache
-//! ZooKeeper ignores. `member` interprets them; this module must not depend on it. [`super::state_json`] has the
+//! ZooKeeper ignores. `arbiter` interprets them; this module must not depend on it. [`super::state_json`] has the
 //! encoding.
 //!
 //! The record is stored twice. `memberState` is replaced atomically, and takes precedence unless it is damaged.
 //! `memberState.copy`, in the log directory, holds the 512 bytes of `committedZxid` followed by the record. That file
 //! is overwritten in place, which costs only one fsync.
 
-pub use super::member_state::{Committed, Markers, MemberState, Phase};
+pub use super::member_state::{Committed, Markers, MemberState, Phase, Service};
 pub use super::state_json::FileNotes;
 
 use super::epoch::{EpochFile, valid_epoch};
@@ -82,8 +82,16 @@ impl Record {
         // If only one epoch file exceeds the recorded epoch, a bit may have flipped. If both do, a server that does not
         // maintain the record, such as Apache ZooKeeper, has synchronized the directory since.
         let is_outdated = state.take_if(|state| accepted.min(current) > Some(0.max(*state.accepted.end()))).is_some();
+        // If both are below it, a backup has replaced them, and the record describes data that is gone.
+        let are_below = |state: &mut MemberState| {
+            accepted.and(current).is_some() && accepted.max(current) < state.current && state.phase == Phase::Settled
+        };
+        let is_restored = state.take_if(are_below).is_some();
         if state.is_none() {
             (*committed, record.files.incomplete, record.has_outdated_committed) = (Committed::default(), vec![], true);
+        }
+        if is_restored {
+            *state = Some(MemberState { phase: Phase::Rejoining, ..MemberState::new(accepted.unwrap_or(0)) });
         }
         let initial = || MemberState::new(accepted.unwrap_or(0));
         if !is_outdated && disk.is_file(&dirs.snapshots.join(FORCE_ELECTION)) {

@@ -1,4 +1,4 @@
-//! What a member records about itself and its ensemble. `member` interprets these types, and [`super::markers`] stores
+//! What a member records about itself and its ensemble. `arbiter` interprets these types, and [`super::markers`] stores
 //! them. Must not depend on either.
 
 use crate::lineage::{Entry, Lineage};
@@ -23,6 +23,8 @@ pub struct MemberState {
     /// The lineage of the data (its epochs, each with an identifying hash) when the record was saved. It may lag behind
     /// the log, or be ahead of it during a sync.
     pub lineage: Lineage,
+    /// When the operator gave the command that began the lineage's generation, on this host's wall clock.
+    pub chosen_ms: Option<i64>,
     /// The member once had the transactions up to this zxid. While its data ends earlier, it counts as a member that
     /// has lost transactions.
     pub acknowledged: i64,
@@ -72,6 +74,7 @@ impl MemberState {
             current: None,
             phase: Phase::Settled,
             lineage: Lineage::default(),
+            chosen_ms: None,
             acknowledged: 0,
             standalone_after: None,
             standalone_idle_until: 0,
@@ -83,8 +86,38 @@ impl MemberState {
 
     /// The state of a member whose data the operator has chosen at `wall_ms`.
     pub fn chosen(accepted: i64, wall_ms: i64, rolls_back: bool) -> Self {
-        let lineage = Lineage::default().chosen_at(wall_ms);
-        MemberState { phase: Phase::Chosen { rolls_back }, lineage, ..MemberState::new(accepted) }
+        let mut state = MemberState { phase: Phase::Chosen { rolls_back }, ..MemberState::new(accepted) };
+        state.set_generation(wall_ms, wall_ms);
+        state
+    }
+
+    pub(crate) fn set_generation(&mut self, generation: i64, chosen_ms: i64) {
+        self.lineage = std::mem::take(&mut self.lineage).in_generation(generation);
+        self.chosen_ms = (generation > 0).then_some(chosen_ms);
+    }
+
+    /// In a record of release 1.0.0, the generation is that time.
+    pub(crate) fn time_of_choice(&self) -> i64 {
+        self.chosen_ms.unwrap_or(self.lineage.generation())
+    }
+
+    /// A choice ends when its own server serves, standalone too.
+    pub(crate) fn end_choice_for_standalone(&mut self) {
+        if matches!(self.phase, Phase::Chosen { .. }) {
+            // The command has erased what the member knew about lost transactions.
+            self.phase = if *self.accepted.end() > 0 { Phase::Rejoining } else { Phase::Settled };
+            self.set_generation(0, 0);
+        }
+    }
+
+    /// A standalone server starts on a member's data, which ends at `last`.
+    pub(crate) fn begin_standalone_run(&mut self, last: Zxid, last_write: Zxid, is_new_database: bool) {
+        if self.standalone_after.is_none() || last_write.0 <= self.standalone_idle_until {
+            self.standalone_idle_until = last.0;
+        }
+
+        // A new database counts as a write. Otherwise the member would vote with its old epoch and an empty tree.
+        self.standalone_after = Some(if is_new_database { -1 } else { self.standalone_after.unwrap_or(last.0) });
     }
 
     /// The last zxid from the ensemble, if a standalone server has written since. `last` is the last zxid on disk.
@@ -113,6 +146,40 @@ pub struct Committed {
     /// The id of each voter, and the last committed transaction that it is known to have acknowledged.
     #[serde(default)]
     pub progress: Vec<(i64, i64)>,
+    /// The last transaction after which a quorum is known to have had this member's tree.
+    #[serde(default)]
+    pub confirmed: i64,
+    #[serde(default)]
+    pub served: Service,
+}
+
+/// When a member last served, on its own wall clock. The bounds differ if it does not know.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "[i64; 3]", into = "[i64; 3]")]
+pub struct Service {
+    pub earliest_ms: i64,
+    pub latest_ms: i64,
+    /// The end of its log at that time.
+    pub zxid: i64,
+}
+
+impl Service {
+    pub fn at(wall_ms: i64, last: Zxid) -> Self {
+        Service { earliest_ms: wall_ms, latest_ms: wall_ms, zxid: last.0 }
+    }
+}
+
+/// The second number is the width of the interval, because space in `committedZxid` is short.
+impl From<[i64; 3]> for Service {
+    fn from([latest_ms, doubt_ms, zxid]: [i64; 3]) -> Self {
+        Service { earliest_ms: latest_ms.saturating_sub(doubt_ms), latest_ms, zxid }
+    }
+}
+
+impl From<Service> for [i64; 3] {
+    fn from(service: Service) -> Self {
+        [service.latest_ms, service.latest_ms.saturating_sub(service.earliest_ms), service.zxid]
+    }
 }
 
 impl Committed {
@@ -127,6 +194,33 @@ pub struct Markers {
 }
 
 impl Markers {
+    /// The record after the operator has chosen data with this lineage at `wall_ms`. It `is_own` unless it replaces the
+    /// data that this record describes.
+    pub(crate) fn after_choice(
+        &self,
+        chosen: &Lineage,
+        is_own: bool,
+        accepted: i64,
+        wall_ms: i64,
+    ) -> (MemberState, Option<&Committed>) {
+        let old = self.state.clone().unwrap_or_else(|| MemberState::new(0));
+        let after = old.standalone_writes_after(chosen.end());
+        let continued = self.lineage().up_to(after.unwrap_or(chosen.end())).merged(chosen);
+        let continued = continued.filter(|_| is_own && after != Some(Zxid::ZERO));
+
+        // A leader that knows nothing of the choice must not make this member give up its writes.
+        let committed =
+            Some(&self.committed).filter(|it| continued.is_some() && (1..=chosen.end().0).contains(&it.zxid));
+        // A longer history must not win if this one was restored, or if this member has refused it without a lineage.
+        let rolls_back = !is_own || old.phase == Phase::Chosen { rolls_back: true } || self.committed.is_lost_elsewhere;
+
+        let mut state = MemberState::chosen(accepted, wall_ms, rolls_back);
+        state.standalone_after = after.filter(|_| continued.is_some()).map(|after| after.0);
+        state.lineage = continued.unwrap_or_else(|| chosen.clone());
+        state.set_generation(wall_ms.max(old.lineage.generation().saturating_add(1)), wall_ms);
+        (state, committed)
+    }
+
     /// The recorded lineage, up to the last committed transaction.
     pub(crate) fn lineage(&self) -> Lineage {
         let saved = self.state.as_ref().map(|state| state.lineage.clone()).unwrap_or_default();

@@ -54,6 +54,8 @@ struct Member {
     current: Option<i64>,
     phase: Phase,
     lineage: Lineage,
+    #[serde(default)]
+    chosen_ms: Option<i64>,
     acknowledged: i64,
     #[serde(default)]
     standalone_idle_until: i64,
@@ -76,12 +78,22 @@ impl From<Version1> for MemberState {
 
 fn split(state: MemberState) -> (Version1, Member) {
     let MemberState { accepted, server_lists, never_seen, standalone_after, .. } = state;
-    let MemberState { server_id, current, phase, lineage, acknowledged, standalone_idle_until, disputed, .. } = state;
+    let MemberState {
+        server_id,
+        current,
+        phase,
+        lineage,
+        chosen_ms,
+        acknowledged,
+        standalone_idle_until,
+        disputed,
+        ..
+    } = state;
     let had_data = acknowledged > 0 || matches!(phase, Phase::Rejoining | Phase::Replacing(_));
     let is_joining = had_data || phase == Phase::Founding;
     (
         Version1 { accepted, server_lists, never_seen, had_data, standalone_after, is_joining },
-        Member { server_id, current, phase, lineage, acknowledged, standalone_idle_until, disputed },
+        Member { server_id, current, phase, lineage, chosen_ms, acknowledged, standalone_idle_until, disputed },
     )
 }
 
@@ -102,13 +114,23 @@ pub(super) fn decode_state(bytes: &[u8]) -> Result<(Option<MemberState>, FileNot
         (None, None) => Ok((None, files)),
         (
             Some(base),
-            Some(Member { server_id, current, phase, lineage, acknowledged, standalone_idle_until, disputed }),
+            Some(Member {
+                server_id,
+                current,
+                phase,
+                lineage,
+                chosen_ms,
+                acknowledged,
+                standalone_idle_until,
+                disputed,
+            }),
         ) => Ok((
             Some(MemberState {
                 server_id,
                 current,
                 phase,
                 lineage,
+                chosen_ms,
                 acknowledged,
                 standalone_idle_until,
                 disputed,
@@ -174,6 +196,8 @@ mod tests {
                 is_lost_elsewhere: false,
                 entry: Some([i64::MAX; 5].into()),
                 progress: vec![(255, i64::MAX); voters],
+                confirmed: i64::MAX,
+                served: [9_999_999_999_999, 0, i64::MAX].into(),
             };
             let text = encode_committed(&committed);
             let read = decode_committed(text.as_bytes()).unwrap();

@@ -203,6 +203,11 @@ impl Watermark {
         self.last.filter(|durable| last < durable.zxid && time_ms <= durable.time_ms).map(|durable| durable.zxid)
     }
 
+    /// The latest timestamp of a history that ends at `last`.
+    pub(crate) fn time_at(&self, last: Zxid) -> Option<i64> {
+        self.last.filter(|durable| durable.zxid == last).map(|durable| durable.time_ms)
+    }
+
     /// Like [`Watermark::missing_after`], but `None` if the logs are a copy that was made before that transaction.
     pub(crate) fn lost_after<D: Disk>(&self, disk: &D, dirs: &Dirs, last: Zxid, time_ms: i64) -> Option<Zxid> {
         let is_excused = || self.may_be_live_copy() || self.log_ends_with_write(disk, dirs, last);

@@ -217,7 +217,7 @@ impl<D: Disk> Storage<D> {
             record.markers.state = own.or(record.markers.state.take());
             let state = self.member_state(record);
             if matches!(state.phase, Phase::Chosen { .. }) {
-                state.lineage = std::mem::take(&mut state.lineage).chosen_at(0);
+                state.set_generation(0, 0);
             }
             (state.phase, state.accepted) = (Phase::Replacing(reason.clone()), accepted..=accepted);
         })?;

@@ -4,7 +4,7 @@ use super::healing::{guard, own_vote};
 use super::*;
 use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::extension::{self, Extension, Field};
-use crate::consensus::summary::Summary;
+use crate::consensus::summary::{Recency, Summary};
 use crate::mutant::{self, Mutant};
 use crate::state::tree::Flip;
 use crate::wire::proto::acl::Acl;
@@ -173,11 +173,11 @@ fn logs_that_cannot_be_compared_outvote_a_leader_only_if_a_quorum_disputes_it_in
         let mut world = disputing(World::extended_follower());
         let fields = disputed.map(Field::Dispute).into_iter().chain([fingerprint(last, &empty_tree())]);
         vote(&mut world, 3, (3, last, 0), fields.collect());
-        assert!(!world.member.quorum().divergence.may_lead());
+        assert!(!world.member.quorum().arbiter.disputes.may_lead());
         assert!(!takes_snapshot(&mut world, false));
         world.advance(TIMES.tick_ms);
         world.advance(TIMES.tick_ms);
-        assert_eq!(world.member.quorum().divergence.may_lead(), outvotes, "{disputed:?} {last}");
+        assert_eq!(world.member.quorum().arbiter.disputes.may_lead(), outvotes, "{disputed:?} {last}");
         assert_eq!(takes_snapshot(&mut world, false), !outvotes, "{disputed:?} {last}");
     }
 }
@@ -292,7 +292,7 @@ fn members_that_have_logged_a_foreign_diff_do_not_elect_each_other() {
     finish_rebuild(&mut world, tree_with("/a"));
     world.advance(2 * TIMES.sync_ms);
     disputes_too(&mut world, 3, "/a");
-    assert!(!world.member.quorum().divergence.may_lead());
+    assert!(!world.member.quorum().arbiter.disputes.may_lead());
 }
 
 #[test]
@@ -352,6 +352,22 @@ fn a_member_asks_for_no_snapshot_before_a_quorum_has_accepted_the_leaders_tree()
         let fields = Extension(vec![Field::Summary(summary.into())]);
         let info = extension::attach(Packet::bare(kind::LEADERINFO, z(0)).encode(), &fields);
         assert_eq!(asks_for_snapshot(&mut world, info), serves);
+    }
+}
+
+#[test]
+fn a_member_asks_for_a_snapshot_of_a_tree_that_a_quorum_has_confirmed_since() {
+    for (confirmed, asks) in [(z(1), false), (z(2), true)] {
+        let mut world = disputing(World::extended_follower());
+        world.elect(2);
+
+        let recency = Some(Recency { confirmed, ..Recency::default() });
+        let summary = Summary { recency, rank: (1, z(2)), lineage: tree_with("/b").lineage(), ..Summary::default() };
+        let info = Packet::bare(kind::LEADERINFO, Zxid::new(2, 0)).encode();
+        assert_eq!(
+            asks_for_snapshot(&mut world, extension::attach(info, &Extension(vec![Field::Summary(summary.into())]))),
+            asks
+        );
     }
 }
 

@@ -4,7 +4,7 @@ use super::healing::{guard, own_vote};
 use super::*;
 use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::extension::{self, Extension, Field};
-use crate::consensus::summary::{Standing, Summary};
+use crate::consensus::summary::{Recency, Standing, Summary};
 use crate::consensus::zab::PROTOCOL;
 use crate::disk::markers::{MemberState, Phase};
 
@@ -129,7 +129,9 @@ fn a_peer_of_the_same_history_reveals_a_rollback() {
     {
         let mut world = member(|_| {}).with(|setup| setup.member.force_sync = force_sync).start();
         stands(&mut world, 2, &Summary { acknowledged: z(counter), ..peer(time_ms, &[6]) });
-        assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().acknowledged > 0, is_incomplete);
+        world.advance(TIMES.tick_ms);
+        assert_eq!(guard(&world) == Some("damaged"), is_incomplete);
+        assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().acknowledged, 0);
     }
 }
 
@@ -142,7 +144,9 @@ fn a_clone_with_another_leader_of_the_same_epoch_reveals_no_rollback() {
         let entries = [written(OURS, &[5]).lineage().entries()[0], written(time_ms, &[5, 9]).lineage().entries()[1]];
         let lineage = crate::lineage::Lineage::new(entries.into()).unwrap();
         stands(&mut world, 2, &Summary { acknowledged: Zxid::new(2, 9), lineage, ..peer(OURS, &[5, 9]) });
-        assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().acknowledged > 0, is_incomplete);
+        world.advance(TIMES.tick_ms);
+        assert_eq!(guard(&world) == Some("damaged"), is_incomplete);
+        assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().acknowledged, 0);
     }
 }
 
@@ -177,12 +181,43 @@ fn after_standalone_run() -> World {
 }
 
 #[test]
-fn a_standalone_run_wins_unless_a_voter_has_a_later_transaction() {
-    for (counter, candidate) in [(3, 1), (4, 2)] {
+fn a_standalone_run_outranks_only_its_own_past_and_elects_no_other_history() {
+    for (counter, voted) in [(3, 4), (4, 3)] {
         let mut world = after_standalone_run();
         stands(&mut world, 2, &peer(OURS, &[counter]));
-        assert_eq!(stands(&mut world, 2, &peer(OURS, &[counter])), candidate);
+        assert_eq!(stands(&mut world, 2, &peer(OURS, &[counter])), 1);
+        assert_eq!(own_vote(&world), (z(voted), 1));
     }
+}
+
+/// Server 2 has served alone after transaction 3, until this long ago.
+fn lone_writer(service_age_ms: i64) -> Summary {
+    let lineage = written(OURS, &[9]).lineage().with_standalone_run(z(3), 7);
+    let recency = Some(Recency { service_age_ms, has_served_alone: true, ..Recency::default() });
+    Summary { lineage, recency, rank: (1, z(3)), ..peer(OURS, &[9]) }
+}
+
+#[test]
+fn r1_a_member_waits_for_rival_writes_unless_it_has_served_since_or_the_rival_stops() {
+    for (age_ms, waits) in [(0, true), (1 << 50, false)] {
+        let mut world = member(|_| {}).start();
+        stands(&mut world, 2, &lone_writer(age_ms));
+        assert_eq!(stands(&mut world, 3, &peer(OURS, &[5])) != 3, waits);
+
+        world.advance(2 * TIMES.sync_ms);
+        assert_eq!(stands(&mut world, 3, &peer(OURS, &[5])), 3);
+    }
+}
+
+#[test]
+fn r4_read_only_mode_ends_when_a_quorum_serves_another_history() {
+    let mut world = member(|_| {}).with(|setup| setup.member.read_only_after_ms = Some(1_000)).start();
+    world.advance(1_000);
+    assert_eq!(world.status.mode, Mode::ReadOnly);
+
+    stands(&mut world, 2, &Summary { serves: true, ..peer(OURS, &[2, 1]) });
+    world.advance(TIMES.tick_ms);
+    assert_eq!(world.status.mode, Mode::Looking);
 }
 
 #[test]
@@ -215,16 +250,17 @@ fn standalone_writes_give_way_only_to_competing_writes_and_are_kept() {
 }
 
 #[test]
-fn a_member_yields_to_a_choice_that_is_newer_than_its_writes() {
+fn a_member_without_a_record_of_its_service_yields_to_a_choice_of_1_0_after_its_last_transaction() {
     for (time_ms, chosen_ms, choice, yields) in [
         (OURS, OURS + 1, Some(true), true),
         (FOREIGN, OURS + 1, Some(false), true),
-        (OURS, OURS, Some(true), false),
+        (OURS, OURS - 1, Some(true), false),
         (OURS, OURS + 1, Some(false), false),
-        (FOREIGN, OURS + 1, None, false),
+        (FOREIGN, OURS + 1, None, true),
+        (FOREIGN, OURS - 1, None, false),
     ] {
         let (mut world, mut chosen) = (member(|_| {}).start(), peer(time_ms, &[2]));
-        (chosen.choice, chosen.lineage) = (choice, chosen.lineage.chosen_at(chosen_ms));
+        (chosen.choice, chosen.lineage) = (choice, chosen.lineage.in_generation(chosen_ms));
         stands(&mut world, 2, &chosen);
         assert_eq!(own_vote(&world) == (Zxid::ZERO, -1), yields, "{chosen:?}");
         if yields {
@@ -251,16 +287,16 @@ fn a_serving_quorum_cancels_a_choice_for_good() {
         let mut world = member(|state| *state = MemberState::chosen(1, OURS + 1, rolls_back)).start();
         assert_eq!(offers(&mut world, peer(OURS, &counts)).is_some(), joins);
         let state = world.member.persistent_state().unwrap().1.state.unwrap();
-        assert_eq!((state.phase, state.lineage.chosen_ms()), (Phase::Rejoining, 0));
+        assert_eq!((state.phase, state.lineage.generation()), (Phase::Rejoining, 0));
     }
 }
 
 #[test]
-fn a_longer_history_inherits_a_choice_only_with_proof() {
-    let lineage = crate::lineage::Lineage::default().ending_at(z(2)).chosen_at(OURS + 1);
+fn a_longer_history_wins_after_recover_without_proof() {
+    let lineage = crate::lineage::Lineage::default().ending_at(z(2)).in_generation(OURS + 1);
     let mut world = member(|_| {}).start();
     stands(&mut world, 2, &Summary { choice: Some(false), lineage, ..peer(OURS, &[2]) });
-    assert_eq!(own_vote(&world), (Zxid::ZERO, -1));
+    assert_eq!(own_vote(&world), (z(5), 1));
 }
 
 #[test]
@@ -278,6 +314,14 @@ fn a_server_list_does_not_bind_servers_that_only_copied_its_data() {
         [([4, 5, 6], vec![], true), ([4, 5, 6], vec![1], false), ([3, 4, 5], vec![], false)]
     {
         let mut world = member(|state| state.server_lists = vec![servers(&voters, &observers, 0)]).lead();
+        assert_eq!(connects(&mut world, 2, &peer(OURS, &[5])), leads);
+    }
+}
+
+#[test]
+fn r4_a_leader_waits_only_for_absent_voters_that_are_a_quorum() {
+    for (earlier, leads) in [(&[1, 2, 4, 5][..], true), (&[1, 2, 4, 5, 6], false)] {
+        let mut world = member(|state| state.server_lists = vec![servers(earlier, &[], 0)]).lead();
         assert_eq!(connects(&mut world, 2, &peer(OURS, &[5])), leads);
     }
 }

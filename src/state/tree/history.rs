@@ -17,19 +17,23 @@ impl Tree {
 
     /// No client has changed a znode after this transaction.
     pub(crate) fn last_write(&self) -> Zxid {
-        self.tracker.last_write(self.last_transaction()).0
+        self.tracker.last_write(self.last_transaction())
     }
 
-    /// The time of the last known change of a znode. Visits every node.
-    pub(crate) fn last_write_ms(&self) -> i64 {
-        self.tracker.last_write(self.last_transaction()).1.max(self.last_change().1)
+    pub(crate) fn last_time_ms(&self) -> Option<i64> {
+        self.tracker.last_time_ms
     }
 
-    /// The latest zxid and the latest time in the stats. Visits every node.
-    pub(crate) fn last_change(&self) -> (Zxid, i64) {
+    /// A snapshot does not show the time of its last transaction.
+    pub(crate) fn supply_last_time(&mut self, time_ms: Option<i64>) {
+        self.tracker.last_time_ms = self.tracker.last_time_ms.or(time_ms);
+    }
+
+    /// The latest zxid in the stats. Visits every node.
+    pub(crate) fn last_change(&self) -> Zxid {
         // Each start sets the configuration node without a transaction.
         let config = self.find(path::CONFIG);
         let stats = self.pages.iter().filter(|(id, _)| Some(*id) != config).map(|(_, node)| &node.stat);
-        stats.fold((Zxid::ZERO, 0), |(zxid, ms), stat| (zxid.max(Zxid(stat.mzxid.max(stat.pzxid))), ms.max(stat.mtime)))
+        Zxid(stats.map(|stat| stat.mzxid.max(stat.pzxid)).fold(0, i64::max))
     }
 }

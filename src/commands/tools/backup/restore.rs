@@ -16,7 +16,6 @@ use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnost
 use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::config::{Config, SystemProperties};
 use crate::disk::fs::FileStream;
-use crate::disk::markers::MemberState;
 use crate::disk::procedures::disaster_recovery::{Survivor, aside_at, latest_epoch, record_choice};
 use crate::disk::restore_placeholder::refuse_unfinished;
 use crate::disk::{
@@ -128,7 +127,7 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     if let Some(config) = replaced {
         if config.is_quorum() {
             print_diagnostic(
-                "All other members must be stopped: a quorum that still serves cancels the restore. Start this member, \
+                "All other members must be stopped: one that serves after this command cancels it. Start this member, \
                  and the others once it answers: they take its data. Members that run Apache ZooKeeper or an earlier \
                  release need `oxkeeper recover --rejoin --yes` with their zoo.cfg first",
             );
@@ -175,9 +174,9 @@ fn choose(config: &Config, copied: &HistoryCopy, old: &Dirs, wall_ms: i64) -> Re
     // The zxids must continue above all that a client has seen, and above the version of the configuration.
     let current = i64::from(copied.zxid.epoch());
     let old = Survivor::examine(&RealDisk, old.clone())?;
-    let chosen_ms = old.time_of_choice(copied.replay.tree.last_write_ms(), wall_ms);
     let known = [old.latest_epoch, latest_epoch(&RealDisk, &copied.dirs)?, config.more.ensemble.version >> 32];
-    let state = MemberState::chosen(known.into_iter().fold(current, i64::max), chosen_ms, true);
+    let accepted = known.into_iter().fold(current, i64::max);
+    let (state, _) = old.markers.after_choice(&Default::default(), false, accepted, wall_ms);
     Ok(record_choice(&RealDisk, &copied.dirs, &state, current, true)?)
 }
 

@@ -159,7 +159,7 @@ impl Leader {
         let counts = |id| members.contains_key(&id) && self.counts(id, members);
         self.active.voters.decide(alone, |id| members.get(&id) == Some(&true) && counts(id))
             && next.is_none_or(|next| next.voters.decide(alone, counts))
-            && self.earlier_voters_agree(counts)
+            && self.safeguards.earlier_voters_agree(counts)
     }
 
     pub(crate) fn send_leader_info(&mut self, id: LinkId, now_ms: i64, out: &mut Vec<Output>) {

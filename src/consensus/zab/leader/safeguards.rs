@@ -13,26 +13,69 @@ const SERVER_LIST: &str = "serverList";
 /// The enabled safeguards. The default enables none, as in Apache ZooKeeper.
 #[derive(Debug, Default)]
 pub(crate) struct Safeguards {
-    /// The voters and the text of earlier server lists. A quorum of each list must take part in the new epoch, so that
-    /// no leader can still have a quorum under that list.
+    /// The voters and the text of earlier server lists. The voters of each list that take no part in the new epoch must
+    /// not be a quorum, or they could have another leader.
     pub earlier: Vec<(Voters, String)>,
-    /// If set, a voter without data counts for the quorum in discovery only if it is in this set, or if all voters have
-    /// connected.
+    /// If set, a voter without data counts for the quorum in discovery only if it is in this set, if all voters have
+    /// connected, or if every quorum has a connected voter with data.
     pub newcomers: Option<BTreeSet<ServerId>>,
     /// Whether LEADERINFO carries the server lists.
     pub shares_lists: bool,
     /// Replaces this server's current epoch and last zxid in the comparison with its learners.
     pub rank: Option<(i64, Zxid)>,
-    /// This server itself counts like a voter without data.
-    pub is_incomplete: bool,
+    /// An oracle may let one of two voters lead alone.
+    pub has_oracle: bool,
+    /// The members that have no data, or incomplete data.
+    pub empty: BTreeSet<ServerId>,
+}
+
+impl Safeguards {
+    /// Marks a learner as a member without data if it reports an epoch of 0 or less, or may have lost acknowledged
+    /// transactions. A learner that sets intact data aside has a negative rank, and counts.
+    pub(crate) fn note(&mut self, member: ServerId, votes: bool, epoch: i64, introduction: Option<Introduction>) {
+        let is_incomplete = introduction.is_some_and(|it| it.is_incomplete);
+        let gives_way = introduction.is_some_and(|it| it.rank == (-1, Zxid::ZERO));
+        self.empty.extend((is_incomplete || epoch <= 0 && !gives_way).then_some(member));
+
+        // A voter that has lost data proves that the ensemble is not new.
+        if is_incomplete && votes {
+            self.newcomers.get_or_insert_default();
+        }
+    }
+
+    /// Whether this member, which is present, counts towards the quorums of these lists.
+    pub(crate) fn counts<'a>(
+        &self,
+        id: ServerId,
+        mut lists: impl Iterator<Item = &'a Voters>,
+        is_present: impl Fn(ServerId) -> bool,
+    ) -> bool {
+        let Some(newcomers) = &self.newcomers else { return true };
+        let has_data = |id| is_present(id) && !self.empty.contains(&id);
+
+        has_data(id)
+            || newcomers.contains(&id)
+            || lists.all(|voters| {
+                voters.ids().all(&is_present) || self.earlier.is_empty() && self.meets_every_quorum(voters, has_data)
+            })
+    }
+
+    pub(crate) fn earlier_voters_agree(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
+        self.earlier.iter().all(|(voters, _)| self.meets_every_quorum(voters, &agrees))
+    }
+
+    fn meets_every_quorum(&self, voters: &Voters, is_in: impl Fn(ServerId) -> bool) -> bool {
+        if self.has_oracle { voters.is_quorum(is_in) } else { !voters.is_quorum(|id| !is_in(id)) }
+    }
 }
 
 /// A learner's state from the peer extension. `rank` is the epoch and zxid that discovery compares with the leader's.
 /// That zxid can differ from the end of the learner's log. ACKEPOCH has space for only one zxid, which the leader needs
 /// to choose DIFF, TRUNC or SNAP.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Introduction {
+pub(crate) struct Introduction {
     pub rank: (i64, Zxid),
+    /// It may have lost transactions that it had acknowledged.
     pub is_incomplete: bool,
 }
 
@@ -53,10 +96,8 @@ impl Packet {
 }
 
 impl Leader {
-    /// Records a learner's [`Introduction`]. `is_incomplete` means that it may have lost transactions that it had
-    /// acknowledged.
-    pub(crate) fn introduce(&mut self, link: LinkId, rank: (i64, Zxid), is_incomplete: bool) {
-        self.links.entry(link).and_modify(|link| link.introduction = Some(Introduction { rank, is_incomplete }));
+    pub(crate) fn introduce(&mut self, link: LinkId, introduction: Introduction) {
+        self.links.entry(link).and_modify(|link| link.introduction = Some(introduction));
     }
 
     pub(crate) fn rank_of(&self, link: LinkId) -> Option<(i64, Zxid)> {
@@ -68,17 +109,9 @@ impl Leader {
         matches!(self.phase, Phase::Discovery | Phase::Accepting)
     }
 
-    /// Marks a learner as a voter without data if it reports an epoch of 0 or less, or may have lost acknowledged
-    /// transactions.
     pub(super) fn note_standing(&mut self, link: LinkId, epoch: i64) {
         let link = &self.links[&link];
-        let is_incomplete = link.introduction.is_some_and(|it| it.is_incomplete);
-        self.empty.extend((is_incomplete || epoch <= 0).then_some(link.member));
-        if is_incomplete && self.active.voters.contains(link.member) {
-            // A voter that has lost data proves that the ensemble is not new. Enable the safeguard against voters
-            // without data.
-            self.safeguards.newcomers.get_or_insert_default();
-        }
+        self.safeguards.note(link.member, self.active.voters.contains(link.member), epoch, link.introduction);
     }
 
     /// The `authinfo` of LEADERINFO: the server lists of which this leader needs a quorum. A learner that has received
@@ -93,18 +126,12 @@ impl Leader {
 
     /// Whether this member, which is among those `present`, counts towards a quorum.
     pub(super) fn counts(&self, id: ServerId, present: &BTreeMap<ServerId, bool>) -> bool {
-        let Some(newcomers) = &self.safeguards.newcomers else { return true };
-        let all_are_present = || self.voter_sets().flat_map(Voters::ids).all(|id| present.contains_key(&id));
-        !self.empty.contains(&id) || newcomers.contains(&id) || all_are_present()
-    }
-
-    pub(super) fn earlier_voters_agree(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
-        self.safeguards.earlier.iter().all(|(voters, _)| voters.is_quorum(&agrees))
+        self.safeguards.counts(id, self.voter_sets(), |id| present.contains_key(&id))
     }
 
     /// Whether a safeguard is in use.
     pub(super) fn is_guarded(&self) -> bool {
-        !self.safeguards.earlier.is_empty() || self.safeguards.newcomers.is_some() && !self.empty.is_empty()
+        !self.safeguards.earlier.is_empty() || self.safeguards.newcomers.is_some() && !self.safeguards.empty.is_empty()
     }
 
     /// The safeguard that blocks discovery, if a quorum is connected and the phase has lasted for a tick.
@@ -119,8 +146,11 @@ impl Leader {
             return None;
         }
         let empty = Vec::from_iter(present.keys().copied().filter(|id| !self.counts(*id, present)));
-        let earlier =
-            self.safeguards.earlier.iter().find(|(voters, _)| !voters.is_quorum(|id| present.contains_key(&id)));
+        let earlier = self
+            .safeguards
+            .earlier
+            .iter()
+            .find(|(voters, _)| !self.safeguards.meets_every_quorum(voters, |id| present.contains_key(&id)));
         match earlier {
             Some((voters, _)) => Some(Shortfall::Earlier(voters.ids().collect())),
             None => (!empty.is_empty()).then_some(Shortfall::Empty(empty)),

@@ -44,8 +44,6 @@ pub struct History {
     /// The last good transaction, and its time.
     pub last: Zxid,
     pub time_ms: Option<i64>,
-    /// The latest time of any change of a znode. After a clock error it is later than `time_ms`.
-    pub last_write_ms: i64,
     /// The snapshot holds parts of transactions up to this one, which the logs lack.
     pub partial_up_to: Option<Zxid>,
     /// The last transaction that is known to have been logged, if it is later than `last`.
@@ -244,7 +242,6 @@ impl Files {
             time_ms,
             partial_up_to: (seen > last || is_incomplete).then_some(seen.max(last)),
             lost_up_to: Some(highest),
-            last_write_ms: tree.last_write_ms(),
             nodes: tree.node_count() as u64 - 1,
             digest: tree.digest(),
             lineage: tree.lineage(),

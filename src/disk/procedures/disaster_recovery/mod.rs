@@ -117,6 +117,17 @@ impl super::Storage<disk::SimDisk> {
         Ok(journal.chosen.map(crate::wire::proto::Zxid))
     }
 
+    /// `oxkeeper restore --replace` from the member's own files, or `oxkeeper recover --empty` if they hold no data.
+    pub(crate) fn restore_own_data(&self, wall_ms: i64) -> Result<(), StoreError> {
+        let survivor = Survivor::examine(&self.disk, self.dirs.clone())?;
+        let source = survivor.current.as_ref().map_or(Source::EmptyTree, Source::Superseded);
+
+        match &survivor.pending {
+            Some(journal) => journal.finish(&self.disk, &self.dirs),
+            None => survivor.prepare(&self.disk, &survivor.choice(source), wall_ms)?.finish(&self.disk, &self.dirs),
+        }
+    }
+
     /// `oxkeeper recover --rejoin --yes`.
     pub(crate) fn rejoin(&self, wall_ms: i64) -> Result<(), StoreError> {
         let survivor = Survivor::examine(&self.disk, self.dirs.clone())?;

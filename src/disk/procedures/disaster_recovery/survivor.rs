@@ -111,41 +111,18 @@ impl Survivor {
         if source.rewrites() {
             write_snapshot(disk, source, &staging)?;
         }
-        let (state, continues_record) = self.chosen_state(choice, wall_ms);
+
+        let lineage = source.history().map(|history| history.lineage.clone()).unwrap_or_default();
+        let is_own = matches!(source, Source::Current(_));
+        let (state, committed) = self.markers.after_choice(&lineage, is_own, choice.accepted_epoch, wall_ms);
         record_choice(disk, &staging, &state, choice.current_epoch, choice.resets_membership)?;
-        // A leader that knows nothing of the choice must not make this member give up its writes.
-        if continues_record && (1..=source.zxid().0).contains(&self.markers.committed.zxid) {
-            markers::write_committed(disk, &staging, &self.markers.committed)?;
+        if let Some(committed) = committed {
+            markers::write_committed(disk, &staging, committed)?;
         }
+
         let mut old = replaceable(disk, &self.dirs)?;
         old.retain(|name| source.rewrites() || MARKERS.contains(&&**name) || name.contains("Epoch"));
         Journal::commit(disk, &self.dirs, &aside_at(wall_ms), old, Some(source.zxid().0))
-    }
-
-    /// When data that was last written at `written_ms` counts as chosen. This host's clock may be behind, or another may
-    /// once have been ahead, but the choice must follow all that the member has seen.
-    pub fn time_of_choice(&self, written_ms: i64, wall_ms: i64) -> i64 {
-        let own_ms = self.current.iter().flat_map(|history| [history.time_ms.unwrap_or(0), history.last_write_ms]);
-        let chosen_ms = self.markers.state.as_ref().map(|state| state.lineage.chosen_ms());
-        wall_ms.max(own_ms.chain(chosen_ms).fold(written_ms, i64::max).saturating_add(1))
-    }
-
-    /// The new record, and whether the old one describes the same history.
-    fn chosen_state(&self, choice: &Choice<'_>, wall_ms: i64) -> (MemberState, bool) {
-        let (source, old) = (choice.source, self.markers.state.clone().unwrap_or_else(|| MemberState::new(0)));
-        let is_own = matches!(source, Source::Current(_));
-        let chosen_ms = self.time_of_choice(source.history().map_or(0, |history| history.last_write_ms), wall_ms);
-        // Choosing restored data again must not let the other members undo the restore.
-        let rolls_back = !is_own || old.phase == Phase::Chosen { rolls_back: true };
-        let mut state = MemberState::chosen(choice.accepted_epoch, chosen_ms, rolls_back);
-        let Some(history) = source.history() else { return (state, false) };
-        let after = self.standalone_after();
-        let merged = old.lineage.up_to(after.unwrap_or(history.last)).merged(&history.lineage);
-        let merged = merged.filter(|_| is_own && after != Some(Zxid::ZERO));
-        let continues_record = merged.is_some();
-        state.standalone_after = after.filter(|_| continues_record).map(|after| after.0);
-        state.lineage = merged.unwrap_or_else(|| history.lineage.clone()).chosen_at(chosen_ms);
-        (state, continues_record)
     }
 
     /// Sets the data aside, or completes an interrupted attempt to do so.

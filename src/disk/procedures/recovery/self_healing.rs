@@ -175,11 +175,11 @@ impl<D: Disk> Storage<D> {
 
     /// The first transaction of an epoch may follow any zxid, so without a later digest only the record shows that a
     /// snapshot or a log before it is missing.
-    pub(super) fn check_lineage(&self, tree: &Tree) -> Result<(), StoreError> {
+    pub(super) fn check_lineage(&self, tree: &Tree, has_wrong_digest: bool) -> Result<(), StoreError> {
         let applies = self.heals() && !self.config.accept_damage;
         let markers = self.markers();
         let current = markers.state.as_ref().and_then(|state| state.current);
-        let entered = current.filter(|_| !Watermark::read(&self.disk, &self.dirs).is_copy());
+        let entered = current.filter(|_| has_wrong_digest);
         let Some(missing) = markers.lineage().gap_in(&tree.lineage(), entered).filter(|_| applies) else {
             return Ok(());
         };
@@ -194,6 +194,9 @@ impl<D: Disk> Storage<D> {
         self.update_record(|record| {
             if let Some(state) = &mut record.markers.state {
                 state.disputed = disputed;
+                if !config.is_quorum() {
+                    state.end_choice_for_standalone();
+                }
                 if disk.is_file(&dirs.snapshots.join(RESET_FILE)) {
                     state.server_lists.clear();
                 }
@@ -203,20 +206,12 @@ impl<D: Disk> Storage<D> {
             }
             record.files.log_dir = markers::separate_log_dir(dirs);
             let recorded = record.markers.state.as_ref().and_then(|state| state.current);
-            // A member that is stopped during its first sync has no current epoch yet, but may have the ensemble's
-            // lineage or data.
+            // Without a current epoch, the data can still be an ensemble's: after a copy, or an interrupted first sync.
             let has_history = record.markers.lineage().end().max(last).0 >> 32 > 0;
-            let was_syncing = has_history && self.valid_epoch(EpochFile::Accepted) > Some(0);
             if config.is_quorum() {
                 repair = EpochRepair::plan(disk, dirs, record.markers.state.as_ref(), last);
-            } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) || was_syncing {
-                let MemberState { standalone_after: after, standalone_idle_until: idle_until, .. } =
-                    self.member_state(record);
-                if after.is_none() || tree.last_write().0 <= *idle_until {
-                    *idle_until = last.0;
-                }
-                // A new database counts as a write. Otherwise the member would vote with its old epoch and an empty tree.
-                *after = Some(if fresh == Fresh::No { after.unwrap_or(last.0) } else { -1 });
+            } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) || has_history {
+                self.member_state(record).begin_standalone_run(last, tree.last_write(), fresh != Fresh::No);
             }
             if let Some(EpochRepair { epochs, is_exact }) = repair {
                 let state = self.member_state(record);

@@ -103,9 +103,10 @@ impl<D: Disk> Storage<D> {
         } else if disputed.is_none() {
             self.check_digests(&replay)?;
         }
-        self.check_lineage(&replay.tree)?;
+        self.check_lineage(&replay.tree, mismatch.is_some())?;
         let mut tree = replay.tree;
         finish_tree(&mut tree);
+        tree.supply_last_time(disk::Watermark::read(&self.disk, &self.dirs).time_at(recovered.last_zxid));
         // Zxid -1 is below every client's last zxid, so an uninitialized server refuses all connections.
         let is_uninitialized = recovered.fresh == Fresh::Uninitialized;
         tree.set_zxid(if is_uninitialized { Zxid(-1) } else { recovered.last_zxid.max(tree.zxid()) });
@@ -249,7 +250,7 @@ impl<D: Disk> Storage<D> {
                 epoch,
                 "this server is standalone, because zoo.cfg lists no other servers, but its data belongs to a member of \
                  an ensemble. If the ensemble still exists, stop this server now and start it with the member's zoo.cfg. \
-                 Its writes are kept only if the other members have committed none since; otherwise it sets them aside"
+                 If the other members take writes too, the two histories cannot be merged"
             );
         }
     }

@@ -12,8 +12,10 @@ pub enum Guard {
     Damaged(String),
     /// The data is usable, but the member may have acknowledged more, for this reason.
     Incomplete(String),
-    /// The operator has chosen another member's data.
+    /// This member gives its data up for another member's.
     Yielding,
+    /// This member and that server each have writes that the other lacks, and no quorum has served since.
+    TwoHistories(ServerId),
     /// The operator has chosen this member's data, but this server has not given up its own.
     ChoiceIgnored(ServerId),
     /// A standalone server has written after this transaction.
@@ -24,7 +26,7 @@ pub enum Guard {
     Empty(ServerId),
     /// On a leader: a quorum would need these voters, which have no data.
     EmptyVoters(Vec<ServerId>),
-    /// On a leader: no majority of these voters, of an earlier server list, follows it.
+    /// On a leader: a quorum of these voters, of an earlier server list, does not follow it.
     EarlierVoters(Vec<ServerId>),
     /// The digest after this transaction differs from that of this leader.
     Diverged(Zxid, ServerId),
@@ -38,7 +40,7 @@ impl Guard {
         ["damaged", "standalone", "empty", "empty_voters", "earlier_voters", "diverged", "foreign_history"];
 
     /// Whether members pass through this guard when they are added, restored or scaled.
-    pub(super) fn is_ordinary(&self) -> bool {
+    pub fn is_ordinary(&self) -> bool {
         matches!(
             self,
             Guard::NoDatabase | Guard::Empty(_) | Guard::Incomplete(_) | Guard::Standalone(_) | Guard::Yielding
@@ -54,13 +56,16 @@ impl Guard {
             Guard::EmptyVoters(_) => 3,
             Guard::EarlierVoters(_) => 4,
             Guard::Diverged(..) => 5,
-            Guard::ForeignHistory { .. } | Guard::ChoiceIgnored(_) => 6,
+            Guard::ForeignHistory { .. } | Guard::ChoiceIgnored(_) | Guard::TwoHistories(_) => 6,
         }]
     }
 
     /// Whether the member rejects the data of other members, which may have a quorum without it.
     pub fn rejects_peers(&self) -> bool {
-        matches!(self, Guard::ForeignHistory { .. } | Guard::ChoiceIgnored(_) | Guard::Yielding)
+        matches!(
+            self,
+            Guard::ForeignHistory { .. } | Guard::ChoiceIgnored(_) | Guard::Yielding | Guard::TwoHistories(_)
+        )
     }
 
     /// The cause and the remedies. `config_file` is the path of this member's zoo.cfg as a shell word.
@@ -76,20 +81,26 @@ impl Guard {
             ),
             Guard::Standalone(after) => format!(
                 "a standalone server wrote to this member's directory after {after}. The ensemble adopts those \
-                 writes if no other voter has a later transaction. {MISSING_VOTERS}, {recover}"
+                 writes unless another voter has other writes. Start any stopped voter. To keep this member's writes in any \
+                 case, {choose}. To give them up, {rejoin}"
             ),
             Guard::Incomplete(why) => format!(
                 "this member's data is incomplete ({why}). It joins a leader that has a quorum without it, and counts \
                  when all voters take part. {MISSING_VOTERS}, {recover}"
             ),
             Guard::Yielding => format!(
-                "the operator has chosen another member's data, and this member waits for it to lead. That member and a \
-                 quorum of the voters must run; if they do, its log names the obstacle. To keep this member's data \
-                 instead, {choose}"
+                "the operator has chosen another member's data, or that data has all of this member's writes. This member \
+                 waits for it to lead. That member and a quorum of the voters must run; if they do, its log names the \
+                 obstacle. To keep this member's data instead, {choose}"
+            ),
+            Guard::TwoHistories(other) => format!(
+                "server.{other} has taken writes on its own, and this member has writes that it lacks. The two histories \
+                 cannot be merged. To keep this member's writes, {choose}. To keep those of server.{other}, do the same \
+                 there. If that server stops, the others go on without its writes"
             ),
             Guard::ChoiceIgnored(other) => format!(
                 "this member's data was restored for the whole ensemble, but server.{other} keeps its own: it has served \
-                 since its start, has a later write, or does not know this procedure. Stop all members, repeat the \
+                 since the command, or does not know this procedure. Stop all members, repeat the \
                  restore, and start this member first. To give up the restore, {rejoin}"
             ),
             Guard::NoDatabase => format!(
@@ -107,8 +118,8 @@ impl Guard {
             ),
             Guard::EarlierVoters(ids) => format!(
                 "the server list has changed, and the earlier voters {ids:?} may have another leader. This member leads \
-                 once a majority of them follows it: restart them with the same server list. If they are gone for good, \
-                 {recover}"
+                 once the missing ones are no quorum: restart them with the same server list. If they are gone for good, \
+                 {recover}. {SPLIT_ADVICE}"
             ),
             Guard::Diverged(zxid, leader) => format!(
                 "digest mismatch: after transaction {zxid}, this member's data differs from that of the \
@@ -127,6 +138,10 @@ impl Guard {
 
 const MISSING_VOTERS: &str = "Start any stopped voter. A running voter takes no part if it is damaged, has another \
      history or waits for a restore: see its log or `oxkeeper status`. If that cannot be corrected";
+
+/// How to go on beside the earlier voters.
+pub const SPLIT_ADVICE: &str = "To split off a second ensemble on purpose, create the file version-2/resetMembership on \
+     each of its members that has data, and restart them";
 
 /// How to recover from quorum loss, as the second half of a sentence.
 pub fn recovery_advice(config_file: &str) -> String {
@@ -153,6 +168,7 @@ mod tests {
             Guard::Damaged(String::new()),
             Guard::Incomplete(String::new()),
             Guard::Yielding,
+            Guard::TwoHistories(1),
             Guard::ChoiceIgnored(1),
             Guard::Standalone(Zxid::ZERO),
             Guard::NoDatabase,

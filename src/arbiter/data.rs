@@ -1,0 +1,110 @@
+//! What the arbiter reads from a tree.
+
+use crate::disk::markers::Committed;
+use crate::lineage::Lineage;
+use crate::state::tree::{Node, Tree, is_sequence_exhausted};
+use crate::wire::proto::Zxid;
+
+/// A tree, or its abstraction in the exhaustive check.
+pub trait Data {
+    /// The last transaction, the start of the epoch in which the tree is served, or -1 without a database.
+    fn zxid(&self) -> Zxid;
+    fn last_transaction(&self) -> Zxid;
+    /// The time of that transaction, if it is known.
+    fn last_time_ms(&self) -> Option<i64>;
+    /// No client has changed a znode after this transaction.
+    fn last_write(&self) -> Zxid;
+    /// The latest zxid in the stats of the znodes. Visits every znode.
+    fn last_change(&self) -> Zxid;
+    fn lineage(&self) -> Lineage;
+    fn digest(&self) -> u64;
+    /// What identifies this history without a lineage.
+    fn describe(&self) -> Committed;
+    /// Whether this fuzzy snapshot from after `known` belongs to another history.
+    fn contradicts(&self, known: &Committed) -> bool;
+}
+
+impl Data for Tree {
+    fn zxid(&self) -> Zxid {
+        Tree::zxid(self)
+    }
+
+    fn last_transaction(&self) -> Zxid {
+        Tree::last_transaction(self)
+    }
+
+    fn last_time_ms(&self) -> Option<i64> {
+        Tree::last_time_ms(self)
+    }
+
+    fn last_write(&self) -> Zxid {
+        Tree::last_write(self)
+    }
+
+    fn last_change(&self) -> Zxid {
+        Tree::last_change(self)
+    }
+
+    fn lineage(&self) -> Lineage {
+        Tree::lineage(self)
+    }
+
+    fn digest(&self) -> u64 {
+        Tree::digest(self)
+    }
+
+    fn describe(&self) -> Committed {
+        let nodes = Vec::from_iter(top_level(self).take(Committed::NODES_MAX));
+        let is_complete = top_level(self).nth(Committed::NODES_MAX).is_none();
+        Committed {
+            zxid: self.last_transaction().0,
+            creations: root(self).stat.cversion,
+            nodes,
+            is_complete,
+            ..Committed::default()
+        }
+    }
+
+    /// ZooKeeper has no ensemble id, so this compares the top-level znodes and the root's cversion. It has no false
+    /// positives, but may miss a foreign history.
+    fn contradicts(&self, known: &Committed) -> bool {
+        let root = &root(self).stat;
+        let mut added = 0;
+        for (czxid, _) in top_level(self).filter(|node| !known.nodes.contains(node)) {
+            if czxid > known.zxid {
+                // The root was read first, and may not count the newest children.
+                added += i32::from(czxid <= root.pzxid);
+            } else if known.is_complete || known.nodes.iter().any(|(same, _)| *same == czxid) {
+                return true;
+            }
+        }
+        known.zxid > 0 && !is_sequence_exhausted(root) && root.cversion.wrapping_sub(known.creations) < added
+    }
+}
+
+fn root(tree: &Tree) -> &Node {
+    tree.get("/").expect("every tree has a root")
+}
+
+/// The czxid and ctime of the top-level znodes that clients have created.
+fn top_level(tree: &Tree) -> impl Iterator<Item = (i64, i64)> {
+    let stats = root(tree).children().iter().map(|id| &tree.node(*id).stat);
+    stats.map(|stat| (stat.czxid, stat.ctime)).filter(|(czxid, _)| *czxid > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::proto::records::StatPersisted;
+
+    #[test]
+    fn a_root_whose_counter_has_stopped_is_no_sign_of_another_history() {
+        for (cversion, is_foreign) in [(7, true), (i32::MAX, false)] {
+            let mut later = Tree::new(Default::default(), false);
+            later.restore_node("", None, -1, StatPersisted { cversion, pzxid: 9, ..Default::default() }).unwrap();
+            later.restore_node("/new", None, -1, StatPersisted { czxid: 8, ..Default::default() }).unwrap();
+            let known = Committed { zxid: 5, creations: cversion, ..Committed::default() };
+            assert_eq!(later.contradicts(&known), is_foreign);
+        }
+    }
+}
