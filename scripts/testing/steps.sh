@@ -64,12 +64,12 @@ step_lint() {
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast; }
 step_seeds() {
     scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mode mild --seeds 200 --threads "$(nproc)" &&
-        scripts/simulate --mutants --quick
+        scripts/simulate --mutants --quick && scripts/simulate --sequences 2
 }
 step_simulation() {
     scripts/simulate --model --seeds "${SIMULATION_SEEDS:-50000}" --from "${SIMULATION_FROM:-0}" --threads "$(nproc)" &&
         scripts/simulate --mode mild --model --seeds 10000 --from "${SIMULATION_FROM:-0}" --threads "$(nproc)" &&
-        scripts/simulate --mutants --threads "$(nproc)"
+        scripts/simulate --mutants --threads "$(nproc)" && scripts/simulate --sequences 3
 }
 step_fuzz() { scripts/fuzz; }
 # The tool treats a hidden item as removed, so the current code shows its internal modules. No release needs its own OpenSSL here.
@@ -138,7 +138,8 @@ step_ensemble() {
 step_ensemble-long() { ensembles scenario reconfig sessions mixed folders healing disks addresses peers secure tickets answers failover pipelined long_requests; }
 step_runbooks() {
     local release
-    release="$(compat-tests/stress/partial/programs.sh release)" && RELEASE_PROGRAM="${release% server}" ensembles runbooks histories
+    release="$(compat-tests/stress/partial/programs.sh release)" && RELEASE_PROGRAM="${release% server}" ensembles runbooks histories &&
+        compat-tests/ensemble/sequences.py "${SERVER_CMD% server}"
 }
 step_migration() { compat-tests/ensemble/clients.sh migration leader-changes; }
 step_kafka-ensemble() { compat-tests/ensemble/clients.sh kafka-leader-changes; }

@@ -22,6 +22,7 @@ mod plan;
 mod races;
 #[cfg(test)]
 mod regressions;
+pub mod sequences;
 mod single_faults;
 #[cfg(test)]
 mod tests;

@@ -24,6 +24,10 @@ case "$1" in
         program="$CACHE/slow_disk-$(sha256sum <"$here/slow_disk.c" | cut -c1-12)"
         [ -x "$program" ] || cc -O2 -Wall -pthread -o "$program" "$here/slow_disk.c"
         echo "$program" ;;
+    wrong_clock)
+        library="$CACHE/wrong_clock-$(sha256sum <"$here/wrong_clock.c" | cut -c1-12).so"
+        [ -f "$library" ] || cc -O2 -Wall -shared -fPIC -o "$library" "$here/wrong_clock.c"
+        echo "env LD_PRELOAD=$library" ;;
     etcd)
         command -v etcd && exit
         # Unpacked, because installing the package would start a service.

@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use oxkeeper::mutant::Mutant;
-use oxkeeper::simulation::{FAULTS, Failure, FaultMode, Options, Report, SITUATIONS, run_in};
+use oxkeeper::simulation::{FAULTS, Failure, FaultMode, Options, Report, SITUATIONS, run_in, sequences};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -79,6 +79,15 @@ struct Arguments {
     /// Goes on after a violation.
     #[arg(long)]
     keep_going: bool,
+    /// In place of seeds: checks every sequence of operator steps with up to this many accidents and commands.
+    #[arg(long, value_name = "BOUND")]
+    sequences: Option<usize>,
+    /// With --sequences: prints the random sequence of this seed instead.
+    #[arg(long, requires = "sequences", value_name = "SEED")]
+    draw: Option<u64>,
+    /// Prints what the members serve after each step of this sequence.
+    #[arg(long, value_name = "STEPS")]
+    sequence: Option<String>,
 }
 
 impl Arguments {
@@ -111,6 +120,14 @@ fn main() {
             std::process::exit(2);
         })
     });
+    let drawn = arguments.sequences.zip(arguments.draw).map(|(bound, seed)| sequences::draw(bound, seed));
+    if let Some(sequence) = arguments.sequence.as_ref().or(drawn.as_ref()) {
+        return print_sequence(sequence);
+    }
+    if let Some(bound) = arguments.sequences {
+        std::process::exit(i32::from(!check_sequences(bound, mutant)));
+    }
+
     let options = Options {
         mutant,
         traced: arguments.model,
@@ -139,6 +156,41 @@ fn main() {
     std::panic::set_hook(Box::new(|_| {}));
     let good = if arguments.mutants { mutants(&arguments, options) } else { seeds(&arguments, options) };
     std::process::exit(i32::from(!good));
+}
+
+fn print_sequence(sequence: &str) {
+    match sequences::follow(sequence) {
+        Ok(lines) => println!("{}", lines.join("\n")),
+        Err(why) => {
+            eprintln!("{why}");
+            std::process::exit(2);
+        }
+    }
+}
+
+/// Also checks that the search finds the bugs of the recovery rules, and that the manual lists each accepted loss.
+fn check_sequences(bound: usize, mutant: Option<Mutant>) -> bool {
+    let outcome = sequences::search(bound, mutant);
+    outcome.violations.iter().for_each(|(rule, steps)| println!("scripts/simulate --sequence '{steps}': {rule}"));
+    println!("{} states with up to {bound} accidents and commands", outcome.states);
+    let mut results = vec![outcome.violations.is_empty()];
+
+    let manual = std::fs::read_to_string("docs/self-healing.md").unwrap_or_default();
+    for (row, steps) in &outcome.losses {
+        let is_listed = manual.contains(&format!("| {row}"));
+        println!("{steps:>10} steps lose writes: {row} ...{}", if is_listed { "" } else { " NOT IN THE MANUAL" });
+        results.push(is_listed);
+    }
+
+    for bug in [Mutant::RivalWritesIgnored, Mutant::GenerationIgnored, Mutant::ForgottenChoiceWins] {
+        let found = sequences::search(bound, Some(bug)).violations.into_values().next();
+        println!("{bug:?}: {}", found.as_deref().unwrap_or("SURVIVES"));
+        results.push(found.is_some());
+    }
+
+    let failed = results.iter().filter(|has_passed| !**has_passed).count();
+    println!("{} passed, {failed} failed, 0 skipped", results.len() - failed);
+    failed == 0
 }
 
 fn tell(failure: &Failure, mode: FaultMode, mutant: Option<Mutant>, lines: usize) {

@@ -1,0 +1,129 @@
+//! A member's data directory in the exhaustive check: a list of transactions, and the real records beside it.
+
+use crate::arbiter::Data;
+use crate::disk::Epochs;
+use crate::disk::markers::{Committed, Markers};
+use crate::lineage::{Lineage, Tracker};
+use crate::wire::proto::txn::TxnHeader;
+use crate::wire::proto::{OpCode, Zxid};
+use std::rc::Rc;
+
+/// A set of transactions, which are numbered in the order of their creation.
+pub type Transactions = u128;
+
+#[derive(Clone, Default)]
+pub struct History {
+    headers: Rc<Vec<TxnHeader>>,
+    tracker: Rc<Tracker>,
+    pub all: Transactions,
+    /// Those that create a znode.
+    pub writes: Transactions,
+}
+
+impl History {
+    fn of(headers: Vec<TxnHeader>) -> History {
+        let mut history = History::default();
+        let mut tracker = Tracker::default();
+        let mut last = Zxid::ZERO;
+
+        for header in &headers {
+            tracker.observe(std::mem::replace(&mut last, header.zxid()), header);
+            history.all |= 1 << header.client_id;
+            history.writes |= Transactions::from(header.op == OpCode::CREATE.0) << header.client_id;
+        }
+        History { headers: headers.into(), tracker: tracker.into(), ..history }
+    }
+
+    pub fn followed_by(&self, number: u32, epoch: i64, op: OpCode, time_ms: i64) -> History {
+        let zxid = self.zxid().max(Zxid(epoch << 32)).next().0;
+        let header = TxnHeader { client_id: number.into(), cxid: 0, zxid, time_ms, op: op.0 };
+
+        History::of(self.headers.iter().cloned().chain([header]).collect())
+    }
+
+    pub fn has_zxid(&self, zxid: Zxid) -> bool {
+        self.headers.iter().any(|header| header.zxid() == zxid)
+    }
+
+    pub fn contains(&self, other: &History) -> bool {
+        other.all & !self.all == 0
+    }
+
+    pub fn has_writes_of(&self, other: &History) -> bool {
+        other.writes & !self.writes == 0
+    }
+}
+
+impl Data for History {
+    fn zxid(&self) -> Zxid {
+        self.headers.last().map_or(Zxid::ZERO, TxnHeader::zxid)
+    }
+
+    fn last_transaction(&self) -> Zxid {
+        self.zxid()
+    }
+
+    fn last_time_ms(&self) -> Option<i64> {
+        self.tracker.last_time_ms
+    }
+
+    fn last_write(&self) -> Zxid {
+        self.tracker.last_write(self.zxid())
+    }
+
+    fn last_change(&self) -> Zxid {
+        self.last_write()
+    }
+
+    fn lineage(&self) -> Lineage {
+        self.tracker.lineage(self.zxid())
+    }
+
+    fn digest(&self) -> u64 {
+        (self.writes ^ self.writes >> 64) as u64
+    }
+
+    /// The first write stands for the top-level znodes.
+    fn describe(&self) -> Committed {
+        let first = self.headers.iter().find(|header| header.op == OpCode::CREATE.0);
+        let nodes = Vec::from_iter(first.map(|header| (header.zxid, header.client_id)));
+
+        Committed { zxid: self.zxid().0, nodes, ..Committed::default() }
+    }
+
+    fn contradicts(&self, known: &Committed) -> bool {
+        !known.nodes.is_empty() && self.describe().nodes != known.nodes
+    }
+}
+
+#[derive(Clone)]
+pub struct Directory {
+    pub history: History,
+    pub epochs: Epochs,
+    pub markers: Markers,
+    /// The newest `kept-N`.
+    pub kept: Option<History>,
+}
+
+impl Default for Directory {
+    fn default() -> Self {
+        let epochs = Epochs { accepted: 0, current: 0 };
+        Directory { history: History::default(), epochs, markers: Markers::default(), kept: None }
+    }
+}
+
+impl Directory {
+    /// `oxkeeper recover`, or with `other` data its flags and `oxkeeper restore --replace`.
+    pub fn choose(&mut self, other: Option<History>, wall_ms: i64) {
+        let is_own = other.is_none();
+        if let Some(history) = other {
+            self.epochs.current = history.zxid().epoch().into();
+            self.history = history;
+        }
+        self.epochs.accepted = self.epochs.accepted.max(self.epochs.current);
+
+        let (state, committed) =
+            self.markers.after_choice(&self.history.lineage(), is_own, self.epochs.accepted, wall_ms);
+        self.markers = Markers { state: Some(state), committed: committed.cloned().unwrap_or_default() };
+    }
+}
