@@ -15,9 +15,9 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 /// The time in which serving members record what they and their peers have.
-const RECORD_MS: i64 = 900;
+pub(super) const RECORD_MS: i64 = 900;
 /// The time in which members that take themselves for a quorum elect a leader and commit.
-const ELECT_MS: i64 = 1_500;
+pub(super) const ELECT_MS: i64 = 1_500;
 /// The time in which the learners apply a committed transaction, and record a mismatch.
 const COMPARE_MS: i64 = 20;
 
@@ -43,6 +43,10 @@ pub enum Drill {
     ScaleToOne,
     /// All members are restored from copies of their running directories.
     RestoreAll,
+    /// A backup replaces the data. A member returns late, and takes the place of another in the quorum.
+    LateMember,
+    /// A backup is restored on one member, which starts only after the others have gone on and stopped.
+    ForgottenChoice,
     /// Learners reconnect at the worst moments: see [`super::races`].
     Races,
 }
@@ -56,7 +60,9 @@ impl Drill {
                 &[LaggingQuorum, LaggingQuorum, ForeignMember, CommonMishap, Divergence, Divergence, IdleCorruption]
             }
             FaultMode::Mild => unreachable!("the mild mode has no drills"),
-            FaultMode::Disaster => &[LaggingQuorum, ForeignMember, MajorityWiped, ScaleToOne, RestoreAll],
+            FaultMode::Disaster => {
+                &[LaggingQuorum, ForeignMember, MajorityWiped, ScaleToOne, RestoreAll, LateMember, ForgottenChoice]
+            }
         };
         *choices.choose(random).expect("no list is empty")
     }
@@ -87,6 +93,8 @@ impl Run {
             Drill::MajorityWiped => self.wipe_majority(),
             Drill::ScaleToOne => self.scale_to_one()?,
             Drill::RestoreAll => self.restore_all()?,
+            Drill::LateMember => self.restore_with_late_member()?,
+            Drill::ForgottenChoice => self.forget_choice()?,
             Drill::Races => self.run_races()?,
         }
         start_all(&mut self.world);
@@ -94,7 +102,7 @@ impl Run {
     }
 
     /// Waits for a write, and then for `ms`.
-    fn write_for(&mut self, ms: i64) -> Result<(), Stuck> {
+    pub(super) fn write_for(&mut self, ms: i64) -> Result<(), Stuck> {
         let logged = (0..self.world.nodes.len()).map(|n| self.world.checker.files(n).last());
         let before = logged.max().unwrap_or_default();
         self.expect(RECOVERY_MS, &|world| world.history.last_write() > before, "a healthy quorum commits no write")?;
@@ -295,24 +303,6 @@ impl Run {
         }
     }
 
-    /// The leader has the longest log, so its standalone writes have no competitor, and all must serve them.
-    fn scale_to_one(&mut self) -> Result<(), Stuck> {
-        let world = &mut self.world;
-        exceed_budget(world);
-        stop_all(world);
-        let voters = Voters::of(world.history.configuration());
-        let rank = |id: &i64| (world.checker.files(*id as usize - 1).rank(), voters.weight(*id));
-        let id = voters.ids().max_by_key(rank).expect("an ensemble has voters");
-        world.run_standalone(id as usize - 1, 20);
-        world.switch_on(id as usize - 1);
-        self.run_for(150);
-        start_all(&mut self.world);
-        if voters.weight(id) == 0 {
-            return Ok(());
-        }
-        self.expect(RECOVERY_MS, &World::serves, "the ensemble does not serve after a standalone run")
-    }
-
     fn restore_all(&mut self) -> Result<(), Stuck> {
         let count = self.world.nodes.len();
         self.expect(RECOVERY_MS, &|world| world.all_processes(Process::is_steady), "the ensemble is not healthy")?;
@@ -325,9 +315,14 @@ impl Run {
         stop_all(&mut self.world);
         copies.iter().zip(0..).for_each(|(copy, n)| copy.restore(&mut self.world, n));
         start_all(&mut self.world);
-        // The copy of a member that cannot lead may be the longest, and that member must keep it.
-        let voters = if self.world.plan.grouped { 0 } else { self.world.plan.voters };
-        let serve = |world: &World| world.nodes[..voters].iter().all(|node| node.steady().is_some());
-        self.expect(RECOVERY_MS, &serve, "the ensemble does not serve from copies of its running members")
+
+        // A member that cannot lead may have the longest copy, and must keep it. The recovery checks all others.
+        let voters = Voters::of(self.world.history.configuration());
+        let serve = |world: &World| voters.ids().all(|id| world.nodes[id as usize - 1].steady().is_some());
+        self.expect(
+            RECOVERY_MS,
+            &|world| serve(world) || world.plan.grouped && world.needs_operator(),
+            "the ensemble does not serve from copies of its running members",
+        )
     }
 }

@@ -7,6 +7,7 @@
 //! `scripts/simulate` makes long runs.
 
 mod check;
+mod choices;
 mod clients;
 mod coverage;
 mod delays;

@@ -3,7 +3,7 @@
 use super::coverage::Situation;
 use super::driver::Process;
 use super::inject::{Injector, operator};
-use super::plan::Plan;
+use super::plan::{Plan, SHORT_EPOCH_ZXIDS};
 use super::world::World;
 use super::{FaultMode, Options};
 use crate::consensus::zab::Voters;
@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 
 /// How long an ensemble may take to serve again after the last fault.
 pub const RECOVERY_MS: i64 = 30_000;
-/// How long an operator waits for that after a disaster.
+/// How long an operator waits for that after a disaster, if the histories differ.
 const OPERATOR_MS: i64 = 3_000;
 /// How long each of the later phases may take.
 const PHASE_MS: i64 = 10_000;
@@ -73,7 +73,9 @@ impl Run {
         self.recover()?;
         if let Some(drill) = self.world.plan.drill {
             self.drill(drill)?;
-        } else if self.world.plan.mode == FaultMode::Strict {
+        } else if self.world.plan.mode == FaultMode::Strict
+            && self.world.plan.settings.epoch_zxids_max > SHORT_EPOCH_ZXIDS
+        {
             self.try_single_fault();
         }
         // A transaction may have overwritten the bit, and then no rebuild follows.
@@ -107,7 +109,11 @@ impl Run {
         while !self.injector.has_grown() && !self.world.has_failed() {
             self.run_for(100);
         }
-        if self.reaches(OPERATOR_MS, &World::serves) {
+        self.reaches(OPERATOR_MS, &World::serves);
+        let is_decided = |world: &World| world.serves() || world.needs_operator();
+        self.expect(RECOVERY_MS, &is_decided, "a member waits for the operator, and that protects no data")?;
+
+        if self.world.serves() {
             self.world.reach(Situation::RecoveredAlone);
         } else if !self.world.has_failed() {
             operator::choose_history(&mut self.world);
@@ -154,6 +160,22 @@ impl World {
     /// And they have applied a transaction of that epoch.
     pub(super) fn commits(&self) -> bool {
         self.serves() && self.all_processes(|p| p.tree().zxid() > p.status.epoch_start)
+    }
+
+    /// Whether serving could cost data, as far as the checker's record of the files shows.
+    pub(super) fn needs_operator(&self) -> bool {
+        let all = || (0..self.nodes.len()).map(|n| self.checker.files(n));
+        let leader = self.nodes.iter().position(|node| node.steady().is_some_and(|p| p.is_leader));
+
+        let voters = Voters::of(self.history.configuration());
+        let candidates = voters.ids().filter(|id| voters.weight(*id) > 0).map(|id| self.checker.files(id as usize - 1));
+        let best = leader.map(|n| self.checker.files(n)).or(candidates.max_by_key(|files| files.rank()));
+
+        // Forks may have other server lists, which the checker does not follow.
+        self.plan.reconfigures
+            || self.plan.grows
+            || all().any(|files| best.is_none_or(|best| !best.contains(files)))
+            || all().any(|files| files.is_unusable())
     }
 
     pub(super) fn is_repaired(&self) -> bool {

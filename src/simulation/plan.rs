@@ -29,6 +29,8 @@ const INIT_MS: i64 = 2_000;
 pub const STREAM_PAUSE_MS: i64 = 25;
 /// An ensemble of three that grows by restarts has so many voters in the end.
 pub const GROWN_VOTERS: usize = 5;
+/// The zxid counter of some seeds is exhausted after so many transactions.
+pub const SHORT_EPOCH_ZXIDS: u32 = 60;
 pub const CONFIG_FILE: &str = "/conf/zoo.cfg";
 const OWNER_RULES: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 
@@ -136,8 +138,15 @@ impl Plan {
         if mode == FaultMode::Mild {
             return mild::draw(random);
         }
-        let plan = Plan::draw_mixed(mode, seed, random);
+        let mut plan = Plan::draw_mixed(mode, seed, random);
+        if seed % 16 == 6 && plan.drill.is_none() {
+            plan.settings.epoch_zxids_max = SHORT_EPOCH_ZXIDS;
+        }
         if mode == FaultMode::Disaster {
+            let force_sync = seed % 16 != 10 || plan.drill.is_some();
+            plan.config.force_sync = force_sync;
+            plan.log.force_sync = force_sync;
+            plan.settings.force_sync = force_sync;
             return plan;
         }
         if seed % 16 == 8 {

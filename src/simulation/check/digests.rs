@@ -19,11 +19,24 @@ impl Check<'_> {
             && self.history.digest_at(p.tree().last_transaction()) != Some(p.tree().digest())
     }
 
+    pub(super) fn dispute_begins(&mut self) {
+        self.state.may_doubt.fill(true);
+    }
+
+    /// Member `n` begins to serve. It has no more reason for a rebuild if no trace of a wrong tree is left.
+    pub(super) fn end_doubts_if_settled(&mut self, n: usize) {
+        let files = &self.state.files;
+        let has_trace =
+            (0..files.len()).any(|m| files[m].is_diverged || files[m].is_misled || self.ends_with_wrong_digest(m));
+
+        self.state.may_doubt[n] &= has_trace;
+    }
+
     /// A leader or an observer master sends a packet.
     pub(super) fn master_sends(&mut self, p: &Process, wire: u64) {
         if self.has_wrong_tree(p) || has_closed_flipped_session(p) {
             self.state.misleading.insert(wire);
-            self.state.has_dispute = true;
+            self.dispute_begins();
         }
     }
 

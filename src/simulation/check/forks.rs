@@ -56,6 +56,15 @@ fn changes_znode((_, record): &Transaction) -> bool {
 }
 
 impl Files {
+    pub fn contains(&self, other: &Files) -> bool {
+        other.transactions.last().is_none_or(|last| contains(&self.transactions, last))
+    }
+
+    /// Nobody knows which transactions such files had.
+    pub fn is_unusable(&self) -> bool {
+        self.is_lost || !self.is_whole_at(self.last())
+    }
+
     /// Whether a client has changed a znode in this history.
     pub fn has_writes(&self) -> bool {
         self.transactions[..self.count_until(self.durable)].iter().any(changes_znode)
@@ -123,7 +132,7 @@ impl Check<'_> {
         files.transactions.push(transaction);
     }
 
-    /// The operator has chosen the data of member `chosen`. The others may drop theirs.
+    /// The operator has chosen the data of member `chosen`. The others may drop theirs, until they serve again.
     pub fn chosen(&mut self, chosen: usize) {
         for (n, files) in self.state.files.iter_mut().enumerate() {
             files.may_yield = n != chosen || files.is_damaged;

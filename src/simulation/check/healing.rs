@@ -76,7 +76,10 @@ impl Check<'_> {
             Harm::OldData => (files.is_damaged, files.has_old_damage) = (files.is_damaged || files.has_leftovers, true),
             Harm::SingleFile => (files.is_damaged, files.accepted_epoch, files.current_epoch) = (true, -1, -1),
             Harm::RedundantFile => {}
-            Harm::Memory => (files.is_diverged, self.state.has_dispute) = (true, true),
+            Harm::Memory => {
+                files.is_diverged = true;
+                self.state.may_doubt.fill(true);
+            }
         }
         if harm == Harm::Data {
             (files.standalone_write, files.dropped) = (None, None);
@@ -125,7 +128,7 @@ impl Check<'_> {
     /// A server builds its tree again only if a tree was corrupted (H2). The repair must not hide a bug.
     pub fn rebuilds(&mut self, p: &Process) {
         self.note(p.n, "rebuilds its tree", 0, 0);
-        if !p.has_flipped_bit && !self.state.has_dispute {
+        if !p.has_flipped_bit && !self.state.may_doubt[p.n] {
             self.fail(p.n, "H2: finds a difference, and no tree was corrupted");
         }
     }

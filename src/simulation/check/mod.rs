@@ -50,8 +50,8 @@ pub struct Checker {
     misleading: HashSet<u64>,
     holds: HashMap<u64, holding::Hold>,
     last_role: u64,
-    /// A member has applied a transaction wrongly. Its leader cannot know which of them differs.
-    has_dispute: bool,
+    /// For each server: a tree was corrupted, and it has not served since all traces of that were gone.
+    may_doubt: Vec<bool>,
     trace: Option<Vec<Step>>,
     /// Whether the single rules D1 to D4 and D9 are checked, or only their consequences.
     checks_rules: bool,
@@ -66,7 +66,7 @@ impl Checker {
             misleading: HashSet::new(),
             holds: HashMap::new(),
             last_role: 0,
-            has_dispute: false,
+            may_doubt: vec![false; plan.servers()],
             // The model describes Zab. A standalone server reuses the zxids that a crash has lost.
             trace: (options.traced && !plan.is_standalone).then(Vec::new),
             checks_rules: !options.consequences_only,

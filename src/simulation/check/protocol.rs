@@ -141,7 +141,9 @@ impl Check<'_> {
         let (n, count) = (p.n, self.state.files[p.n].count_until(p.tree().zxid()));
         let Some(before) = p.role.applied.replace(count).filter(|before| *before < count) else { return };
         self.agrees_with_leader(p, before, count);
-        self.state.has_dispute |= has_closed_flipped_session(p);
+        if has_closed_flipped_session(p) {
+            self.dispute_begins();
+        }
         for at in before..count {
             let (zxid, record) = self.state.files[n].transactions[at].clone();
             self.say(n, format_args!("applies {zxid}"));
@@ -223,9 +225,11 @@ impl Check<'_> {
         }
         let transactions = self.state.files[n].transactions.clone();
         self.keeps(n, &transactions, "serves");
+        self.state.files[n].may_yield = false;
         self.agrees_with_leader(p, 0, count);
         p.role.applied = Some(count);
         self.state.files[n].is_misled &= p.links.values().any(|link| self.state.misleading.contains(&link.wire));
+        self.end_doubts_if_settled(n);
         p.role.synced = self.state.files[n].transactions.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         self.digest(p, count);
         if self.state.files[n].is_whole_at(zxid) {
@@ -386,7 +390,7 @@ impl Check<'_> {
             let waits = vote.epoch < 0 && self.state.files.iter().any(|it| it.standalone_write.is_some());
             if files.is_lost {
                 return self.rule(p.n, vote.zxid == Zxid(-1), format_args!("H1: votes, and has lost its data"));
-            } else if (files.is_harmed || self.state.has_dispute || waits) && vote.zxid < last {
+            } else if (files.is_harmed || self.state.may_doubt[p.n] || waits) && vote.zxid < last {
                 return;
             }
             self.rule(p.n, vote.zxid == last, format_args!("D9: votes with {}, and has {last}", vote.zxid));

@@ -28,6 +28,9 @@ impl World {
         self.nodes[n].disk.power_cut();
         self.nodes[n].may_have_lost_writes = true;
         self.check().record_lost(n);
+        if !self.plan.config.force_sync {
+            self.check().harmed(n, Harm::Data);
+        }
     }
 
     pub fn repair_disk(&mut self, n: usize) {

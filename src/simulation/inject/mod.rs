@@ -65,6 +65,9 @@ impl Injector {
         if is_active {
             world.within(800, 1_300, Event::Inject(Action::Fault));
         }
+        if !world.plan.config.force_sync {
+            exceed_budget(world);
+        }
         if !world.plan.accidents.is_empty() {
             let mut at = world.range(500, 2_000);
             if world.plan.reconfigures {

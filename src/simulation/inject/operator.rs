@@ -1,6 +1,6 @@
 //! The procedures of `docs/disaster-recovery.md`.
 
-use super::copies::{self, CONFIG_VOLUME};
+use super::copies::{self, CONFIG_VOLUME, Image};
 use crate::config::Ensemble;
 use crate::consensus::membership::startup::RESET_FILE;
 use crate::consensus::zab::Voters;
@@ -69,12 +69,28 @@ pub fn rejoin(world: &mut World, n: usize) {
     world.check().replaced(n, Files::default());
 }
 
+/// `oxkeeper restore --replace` on a stopped member, or without a backup `oxkeeper recover --empty`.
+pub fn restore(world: &mut World, n: usize, backup: Option<&Image>) {
+    match backup {
+        Some(backup) => backup.copy(world, n, Fault::Restored),
+        None => copies::wipe(world, n, copies::VOLUMES, Fault::Wipe),
+    }
+    world.note(n, "is restored for the ensemble", 0, 0);
+    run_tool(world, n, Storage::restore_own_data);
+    world.check().record_lost(n);
+}
+
+/// Time passes for the stopped members.
+pub fn think(world: &mut World) {
+    world.nodes.iter_mut().for_each(|node| node.wall_offset_ms += THINKING_MS);
+}
+
 /// Stops all members, runs `oxkeeper recover` on any one that can lead, and starts that one. If none has data, the operator
 /// begins anew.
 pub fn choose_history(world: &mut World) {
     world.reach(Situation::OperatorChose);
     stop_all(world);
-    world.nodes.iter_mut().for_each(|node| node.wall_offset_ms += THINKING_MS);
+    think(world);
     let list = if world.plan.reconfigures { replace_server_list(world) } else { world.history.configuration().clone() };
     let voters = Voters::of(&list);
     let mut candidates = Vec::from_iter(voters.ids().filter(|id| voters.weight(*id) > 0).map(|id| id as usize - 1));
