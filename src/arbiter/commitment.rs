@@ -105,7 +105,7 @@ impl Arbiter {
         if found.is_some() && is_unrecorded {
             match facts.data.last_time_ms() {
                 Some(time_ms) => *service = Service::at(time_ms.max(service.latest_ms), last),
-                None if self.state.phase == Phase::Settled => service.latest_ms = i64::MAX,
+                None if self.state.phase == Phase::Settled && !facts.is_partial => service.latest_ms = i64::MAX,
                 None => {}
             }
         }

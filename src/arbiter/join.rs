@@ -156,7 +156,7 @@ impl Arbiter {
         let lacks_writes =
             !is_prefix && leader.is_some_and(|it| own.relation_of(it, own.last_write) != Relation::Contains);
         let clashes = |leader: &Summary| {
-            !is_prefix && leader.lineage.may_have_reused(end)
+            !is_prefix && (leader.lineage.may_have_reused(end) || own.lineage.may_have_reused(end))
                 || relation == Relation::Behind && leader.serves && offer.is_direct
                 || matches!(own.lineage.relation_to(&leader.lineage.up_to(end)), Relation::Forked(_))
         };

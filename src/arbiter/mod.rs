@@ -110,6 +110,8 @@ pub struct Arbiter {
 
     finding: Option<Finding>,
     standalone: Option<StandaloneRun>,
+    /// A run is part of the chosen data, unless the choice is cancelled.
+    chosen_run: Option<StandaloneRun>,
     /// This member last served as the only voter.
     was_sole_voter: bool,
     /// The current epoch that this member may claim.
@@ -175,6 +177,7 @@ impl Arbiter {
             changes: Vec::new(),
             finding,
             standalone: standalone.filter(|_| !is_chosen).map(run),
+            chosen_run: standalone.filter(|_| is_chosen).map(run),
             was_sole_voter: matches!(&lists[..], [list] if list.voters().all(|voter| voter.id == settings.me)),
             epoch: 0,
             commitment,
@@ -329,6 +332,7 @@ impl Arbiter {
         self.epoch = epoch;
         self.finding = None;
         self.standalone = None;
+        self.chosen_run = None;
         self.position = Default::default();
 
         self.state.current = Some(epoch);

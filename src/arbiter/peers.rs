@@ -38,6 +38,10 @@ impl Peer {
         self.summary.lineage.generation()
     }
 
+    pub fn gives_way(&self) -> bool {
+        self.summary.rank == (-1, Zxid::ZERO)
+    }
+
     pub fn backs_choice(&self) -> bool {
         self.summary.recency.is_some_and(|it| it.backs_choice)
     }
@@ -347,7 +351,8 @@ impl Arbiter {
                 "the restore or recovery on this member is cancelled, because another member has served since the command. {REPEAT}"
             );
             self.state.set_generation(0, 0);
-            if rolls_back || self.state.standalone_after.is_some() {
+            self.standalone = self.chosen_run.take();
+            if rolls_back {
                 // The member joins only a leader that has all of its data.
                 self.record_tree_as_committed(facts);
             }
@@ -408,16 +413,21 @@ impl Arbiter {
     /// Whether this member's stance lets it help the peer to a quorum.
     pub(super) fn supports(&self, own: &Own, id: ServerId, peer: &Summary) -> bool {
         let generation = peer.lineage.generation();
+        // The winner may itself follow a longer history.
+        let continues = |Peer { summary, .. }: &Peer| {
+            peer.rank >= summary.rank && peer.lineage.relation_to(&summary.lineage) == Relation::Contains
+        };
+        let has_served_since = |winner: &Peer| self.peers.get(&id).is_some_and(|it| it.served_ms > winner.chosen_ms);
 
         match self.position.stance {
             Stance::Waits(_) => false,
-            Stance::GivesWay(Winner::Member(winner)) => {
-                let continues = |Peer { summary, .. }: &Peer| {
-                    peer.rank >= summary.rank && peer.lineage.relation_to(&summary.lineage) == Relation::Contains
-                };
-                id == winner || self.peers.get(&winner).is_some_and(continues)
+            Stance::GivesWay(_) if peer.rank.0 < 0 => false,
+            Stance::GivesWay(Winner::Member(winner)) => id == winner || self.peers.get(&winner).is_some_and(continues),
+            Stance::GivesWay(Winner::Generation(winner)) => {
+                let mut holders =
+                    self.peers.values().filter(|it| it.generation() == winner && it.summary.choice.is_none());
+                generation == winner || holders.any(|it| has_served_since(it) && continues(it))
             }
-            Stance::GivesWay(Winner::Generation(winner)) => generation == winner && peer.rank.0 >= 0,
             _ if generation > 0 && generation == self.position.voids && peer.choice.is_some() => false,
             _ => !own.has_standalone_writes || peer.lineage.relation_to(&own.lineage) == Relation::Contains,
         }

@@ -120,7 +120,7 @@ fn is_bound_by(own: &Own, peer: &Peer) -> bool {
 
     let applies = match peer.summary.choice {
         Some(_) => peer.is_present && peer.generation() > 0 && (is_later || !own.is_chosen),
-        None if peer.backs_choice() || mutant::is(Mutant::GenerationIgnored) => false,
+        None if peer.backs_choice() || peer.gives_way() || mutant::is(Mutant::GenerationIgnored) => false,
         None => is_later && has_data && !own.is_chosen,
     };
     applies && !own.has_served_since(peer.chosen_ms)
@@ -129,7 +129,8 @@ fn is_bound_by(own: &Own, peer: &Peer) -> bool {
 /// Rule 3: after a plain `recover`, a longer history wins unless it is known to fork from the chosen one.
 fn continues_choice(own: &Own, chosen: &Summary, peers: &[&Peer]) -> bool {
     let generation = chosen.lineage.generation();
-    let is_longer = own.rank >= chosen.rank && own.lineage.end() > chosen.lineage.end();
+    let wins = own.rank > chosen.rank || own.rank == chosen.rank && own.has_standalone_writes;
+    let is_longer = wins && own.lineage.end() > chosen.lineage.end();
     let continues = own.lineage.relation_to(&chosen.lineage) == Relation::Contains
         || !own.forks_from(chosen) && !chosen.lineage.may_have_reused(chosen.lineage.end());
 
@@ -160,7 +161,7 @@ fn has_other_writes(own: &Own, peer: &Peer) -> bool {
 /// a quorum since.
 fn has_gone_on(own: &Own, peer: &Peer) -> bool {
     let theirs = &peer.summary;
-    let is_settled = own.service.earliest_ms > peer.served_ms && !own.has_served_alone;
+    let is_settled = own.service.earliest_ms > peer.served_ms && !own.has_served_alone && own.last_write > Zxid::ZERO;
     if is_settled || theirs.serves || !has_other_writes(own, peer) || mutant::is(Mutant::RivalWritesIgnored) {
         return false;
     }
@@ -170,7 +171,7 @@ fn has_gone_on(own: &Own, peer: &Peer) -> bool {
     match own.relation_of(theirs, if is_alone { own.lineage.end() } else { own.committed }) {
         // Another ensemble's directory must not stop this one.
         Relation::Forked(at) => at > Zxid::ZERO || own.last_write <= Zxid::ZERO,
-        Relation::Contains => own.rank > theirs.rank,
+        Relation::Contains => own.rank >= theirs.rank,
         Relation::Behind => true,
         Relation::Unknown => own.rank > theirs.rank || own.has_standalone_writes,
     }

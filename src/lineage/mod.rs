@@ -252,6 +252,7 @@ impl Lineage {
         let head = |entry: &Entry| (entry.after, entry.start, entry.id);
         self.entries.iter().map(head).eq(earlier.entries.iter().map(head))
             && self.end() >= earlier.end()
+            && !self.entries.iter().zip(&earlier.entries).any(|(mine, theirs)| mine.contradicts(theirs))
             && self.generation == earlier.generation
     }
 
