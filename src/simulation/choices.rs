@@ -46,7 +46,8 @@ impl Run {
         stop_all(&mut self.world);
         think(&mut self.world);
         restore(&mut self.world, n, backup.as_ref());
-        self.world.check().chosen(n);
+        let last = self.world.checker.files(n).last();
+        self.world.check().chosen(n, last);
 
         quorum.iter().for_each(|m| self.world.switch_on(*m));
         let serves = |world: &World| quorum.iter().all(|m| world.nodes[*m].steady().is_some());

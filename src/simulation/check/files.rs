@@ -112,6 +112,15 @@ impl Files {
         self.durable < zxid && !self.is_harmed && !self.is_damaged && !self.has_old_damage
     }
 
+    /// `recover` writes the snapshot of an interrupted sync again, under the last zxid of which it holds parts.
+    pub(super) fn rewritten_at(&mut self, last: Zxid) {
+        if let Some((zxid, _)) = self.installing.as_mut().filter(|(zxid, end)| *zxid < last && end.fuzzy_until == last)
+        {
+            *zxid = last;
+            self.replaced = None;
+        }
+    }
+
     /// The files are based on the snapshot of `zxid`, which may be the one that was being installed.
     fn adopt_snapshot(&mut self, zxid: Zxid) {
         if let Some((_, end)) = self.installing.take().filter(|(installed, _)| *installed == zxid) {

@@ -133,7 +133,8 @@ impl Check<'_> {
     }
 
     /// The operator has chosen the data of member `chosen`. The others may drop theirs, until they serve again.
-    pub fn chosen(&mut self, chosen: usize) {
+    pub fn chosen(&mut self, chosen: usize, last: Zxid) {
+        self.state.files[chosen].rewritten_at(last);
         for (n, files) in self.state.files.iter_mut().enumerate() {
             files.may_yield = n != chosen || files.is_damaged;
         }

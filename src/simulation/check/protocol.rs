@@ -393,7 +393,13 @@ impl Check<'_> {
             } else if (files.is_harmed || self.state.may_doubt[p.n] || waits) && vote.zxid < last {
                 return;
             }
-            self.rule(p.n, vote.zxid == last, format_args!("D9: votes with {}, and has {last}", vote.zxid));
+            // A leader whose counter is exhausted nominates itself.
+            let is_nominee = last.counter() > self.plan.settings.epoch_zxids_max && vote.zxid == last.next();
+            self.rule(
+                p.n,
+                vote.zxid == last || is_nominee,
+                format_args!("D9: votes with {}, and has {last}", vote.zxid),
+            );
         }
     }
 

@@ -99,7 +99,7 @@ pub fn choose_history(world: &mut World) {
     for n in candidates {
         if let Some(last) = run_tool(world, n, Storage::choose_own_data).flatten() {
             world.note(n, "is chosen with", last.0, 0);
-            world.check().chosen(n);
+            world.check().chosen(n, last);
             return world.switch_on(n);
         }
     }

@@ -38,9 +38,11 @@ pub struct Ledger {
     pub mishaps: [Option<Mishap>; 3],
     /// The following have happened to a member since it last served in a quorum.
     pub choices: [bool; 3],
-    pub moved_clocks: [bool; 3],
+    pub sole_voters: [bool; 3],
     pub java: [bool; 3],
-    /// The transactions of standalone servers, and whether a backup or a Java server has taken over some of them.
+    pub has_choice: bool,
+    pub has_moved_clock: bool,
+    /// The transactions of standalone servers, and whether a backup, Java or a second run has taken over some of them.
     pub standalone: Transactions,
     pub has_unmarked_run: bool,
 
@@ -53,6 +55,11 @@ impl Ledger {
         self.violation.get_or_insert(rule);
     }
 
+    /// The members' evidence is wrong, so a guard may be needless.
+    fn is_misled(&self) -> bool {
+        self.has_moved_clock || self.has_unmarked_run
+    }
+
     pub fn acknowledged(&mut self, write: Transactions, is_lone: bool) {
         self.live |= write;
         self.lone |= if is_lone { write } else { 0 };
@@ -61,6 +68,7 @@ impl Ledger {
     pub fn chosen(&mut self, n: usize) {
         self.given_up = self.live;
         self.choices[n] = true;
+        self.has_choice = true;
     }
 
     fn served(&mut self, writes: Transactions, members: [bool; 3]) {
@@ -74,7 +82,7 @@ impl Ledger {
             if members[n] {
                 self.mishaps[n] = None;
                 self.choices[n] = false;
-                self.moved_clocks[n] = false;
+                self.sole_voters[n] = false;
                 self.java[n] = false;
             } else if is_new_history {
                 self.mishaps[n].get_or_insert(Mishap::LeftBehind);
@@ -118,18 +126,21 @@ impl Site {
         let holders = || HOSTS.into_iter().filter(|n| has(*n) && self.hosts[*n].mode == Mode::Member);
         let is_related = |n: usize| quorum().any(|m| m != n && self.before[m] & self.before[n] != 0);
         let is_lone = ledger.lone & write != 0;
-        let has_choice = ledger.choices.contains(&true);
+        let has_changed = |n: usize| ledger.mishaps[n].is_some() || ledger.sole_voters[n];
 
         Some(match () {
             () if is_lone && !holders().any(is_related) => ABSENT,
             () if !HOSTS.into_iter().any(has) => LAST_COPY,
-            () if (has_choice || is_lone) && ledger.moved_clocks.contains(&true) => CLOCK,
-            () if has_choice && mishaps().any(|it| it.is_some()) => FORGOTTEN,
+            () if (ledger.has_choice || is_lone) && ledger.has_moved_clock => CLOCK,
+            () if ledger.has_choice && mishaps().any(|it| it.is_some_and(|it| it != Mishap::LeftBehind)) => FORGOTTEN,
             () if ledger.has_unmarked_run => UNMARKED,
-            () if mishaps().any(|it| it.is_some()) && holders().any(|n| ledger.java[n]) => UNRECORDED,
-            () if holders().next().is_some() => return None,
-            () if mishaps().all(|it| it == Some(Mishap::Wiped)) => MAJORITY_WIPED,
-            () if mishaps().any(|it| it == Some(Mishap::RolledBack)) => ROLLED_BACK,
+            () if quorum().any(has_changed) && holders().any(|n| ledger.java[n]) => UNRECORDED,
+            () if quorum().all(has_changed) => MAJORITY_WIPED,
+            // A member that has the write prevails, unless a majority has another history.
+            () if holders().any(|n| quorum().all(|m| self.history(n).contains(self.history(m)))) => return None,
+            () if quorum().any(|n| ledger.mishaps[n] == Some(Mishap::RolledBack) || ledger.sole_voters[n]) => {
+                ROLLED_BACK
+            }
             () => return None,
         })
     }
@@ -163,20 +174,20 @@ impl Site {
             || running
                 .iter()
                 .all(|n| ledger.mishaps[*n].is_none() && !ledger.choices[*n] && self.history(*n).writes != 0);
+        let awaits_chosen =
+            HOSTS.into_iter().any(|n| ledger.choices[n] && ledger.sole_voters[n] && !running.contains(&n));
         let is_silent = |n: &usize| self.hosts[*n].arbiter.as_ref().is_some_and(|arbiter| arbiter.guard().is_none());
 
         let rule = match self.quorum_leader() {
+            None if running.len() > 1 && running.iter().all(is_silent) => "R4: a quorum waits, and no member says why",
+            _ if ledger.is_misled() => return,
             Some(leader) if waiting.any(|n| self.history(leader).has_writes_of(self.history(n))) => {
                 "R4: a member stays out, and has no write to protect"
             }
-            None if running.len() > 1
-                && are_whole
-                && !ledger.moved_clocks.contains(&true)
-                && running.iter().any(has_all) =>
-            {
+            None if running.len() > 1 && are_whole && !awaits_chosen && running.iter().any(has_all) => {
                 "R4: a quorum waits, although one of its members has all writes"
             }
-            None if running.len() > 1 && running.iter().all(is_silent) => "R4: a quorum waits, and no member says why",
+
             _ => return,
         };
         self.ledger.violate(rule);
@@ -213,7 +224,11 @@ impl Site {
         tried.insert(site.shape_with(HOSTS.map(|m| running.contains(&m)))).then_some(())?;
         others.clone().for_each(|m| site.take(Step(Action::Start, m)));
 
-        if !others.chain([n]).all(|m| site.hosts[m].leader.is_some() && site.history(m).has_writes_of(self.history(n)))
+        let may_fail = self.ledger.has_unmarked_run || self.ledger.has_moved_clock && self.ledger.has_choice;
+        if !may_fail
+            && !others
+                .chain([n])
+                .all(|m| site.hosts[m].leader.is_some() && site.history(m).has_writes_of(self.history(n)))
         {
             site.ledger.violate("R2, R4: after the guard's `recover`, a member does not serve the chosen writes");
         }

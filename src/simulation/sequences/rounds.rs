@@ -145,7 +145,7 @@ impl Site {
 
     pub fn settle(&mut self) {
         for n in self.hosts_where(|host| host.mode == Mode::SoleVoter && host.leader.is_none()) {
-            self.establish(n, &[]);
+            self.ledger.sole_voters[n] |= self.establish(n, &[]);
         }
 
         let mut refusals = 0;

@@ -196,6 +196,16 @@ impl Site {
         self.hosts[n].mode = Mode::Standalone;
         self.hosts[n].leader = Some(n);
 
+        let others = HOSTS
+            .into_iter()
+            .filter(|m| *m != n)
+            .map(|m| &self.hosts[m].directory)
+            .chain(self.image.iter().map(|it| &it.1));
+        let shared = others.fold(0, |all, other| all | other.history.all);
+        let is_second_run =
+            self.hosts[n].directory.markers.state.as_ref().is_some_and(|it| it.standalone_after.is_some());
+        self.ledger.has_unmarked_run |= is_second_run && shared & self.history(n).all & self.ledger.standalone != 0;
+
         let Directory { history, epochs, markers, .. } = self.directory(n);
         markers.state.iter_mut().for_each(MemberState::end_choice_for_standalone);
         if epochs.current > 0 {
@@ -236,8 +246,7 @@ impl Site {
     fn copy(&mut self, from: usize, to: usize) {
         self.replace(to, self.hosts[from].directory.clone(), Mishap::Copied);
         self.ledger.java[to] = self.ledger.java[from];
-        // The recorded times move to another clock.
-        self.ledger.moved_clocks[to] |= self.hosts[from].clock_error_ms != self.hosts[to].clock_error_ms;
+        self.ledger.choices[to] = self.ledger.choices[from];
     }
 
     fn roll_back(&mut self, n: usize) {
@@ -245,7 +254,6 @@ impl Site {
         let state = image.markers.state.as_ref();
         self.ledger.java[n] = state.is_none_or(|it| it.current.is_none());
         self.ledger.choices[n] = state.is_some_and(|it| matches!(it.phase, Phase::Chosen { .. }));
-        self.ledger.moved_clocks[n] |= self.hosts[n].clock_error_ms != 0;
 
         self.replace(n, image, Mishap::RolledBack);
     }
@@ -267,7 +275,7 @@ impl Site {
 
     fn set_clock(&mut self, n: usize, error_ms: i64) {
         self.hosts[n].clock_error_ms += error_ms;
-        self.ledger.moved_clocks[n] = true;
+        self.ledger.has_moved_clock = true;
     }
 
     /// Java members would mix two histories, so the interval needs a leader that has all of its follower's.
