@@ -98,6 +98,8 @@ impl Data for History {
 
 #[derive(Clone)]
 pub struct Directory {
+    /// False until a server or a command has written a snapshot.
+    pub has_database: bool,
     pub history: History,
     pub epochs: Epochs,
     pub markers: Markers,
@@ -108,7 +110,7 @@ pub struct Directory {
 impl Default for Directory {
     fn default() -> Self {
         let epochs = Epochs { accepted: 0, current: 0 };
-        Directory { history: History::default(), epochs, markers: Markers::default(), kept: None }
+        Directory { has_database: false, history: History::default(), epochs, markers: Markers::default(), kept: None }
     }
 }
 
@@ -119,6 +121,7 @@ impl Directory {
         if let Some(history) = other {
             self.epochs.current = history.zxid().epoch().into();
             self.history = history;
+            self.has_database = true;
         }
         self.epochs.accepted = self.epochs.accepted.max(self.epochs.current);
 

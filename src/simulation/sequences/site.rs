@@ -146,9 +146,10 @@ impl Site {
         let mut steps = Vec::new();
 
         for n in stopped.clone() {
-            let mut actions =
-                vec![StartStandalone, StartAlone, Wipe, Recover, RecoverEmpty, Rejoin, ClockAhead, ClockBack];
-            actions.extend(self.image.is_none().then_some(Save));
+            let mut actions = vec![StartStandalone, StartAlone, Wipe, RecoverEmpty, Rejoin, ClockAhead, ClockBack];
+            let has_database = self.hosts[n].directory.has_database;
+            actions.extend(has_database.then_some(Recover));
+            actions.extend((has_database && self.image.is_none()).then_some(Save));
             actions.extend(self.hosts[n].directory.kept.is_some().then_some(RecoverSuperseded));
             actions.extend(stopped.clone().filter(|to| *to != n).map(CopyTo));
             actions.extend((stopped.clone().count() == 3 && self.java_leader(n).is_some()).then_some(JavaWithout));
@@ -184,6 +185,10 @@ impl Site {
             Action::JavaWithout => self.run_java(n),
             Action::ClockAhead => self.set_clock(n, CLOCK_ERROR_MS),
             Action::ClockBack => self.set_clock(n, -CLOCK_ERROR_MS),
+        }
+
+        for n in self.hosts_where(|host| host.mode != Mode::Stopped && !host.directory.has_database) {
+            self.directory(n).has_database = true;
         }
 
         self.now_ms += 1;
@@ -295,6 +300,7 @@ impl Site {
 
         for n in pair {
             let directory = self.directory(n);
+            directory.has_database = true;
             directory.history = history.clone();
             directory.epochs = Epochs { accepted: epoch, current: epoch };
             directory.markers = Markers::default();
