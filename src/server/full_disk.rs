@@ -27,7 +27,7 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// To be called before a start. Purges if space is short and autopurge is on. After [`start_over`](super::start_over)
+/// To be called before a start. After [`start_over`](super::start_over)
 /// for a full disk, blocks until a start is worth trying.
 pub fn wait_for_space(config: &Config) {
     disk_threads::restart::wait_for_space(config, || {

@@ -142,8 +142,13 @@ impl Server {
         let clock = Clock::default();
         check(config)?;
         owner::act_for_owners(&Dirs::new(&config.data_dir, Some(&config.data_log_dir)));
-        let audit = AuditLog::open(config, clock)?.map(Arc::new);
-        let server = start::start(config, clock, audit.clone());
+
+        let mut audit = None;
+        let server = start::start(config, clock, &mut audit);
+        // A refused start changes no file, but its event may go to the server's log.
+        if audit.is_none() && config.audit_file.is_none() {
+            audit = AuditLog::open(config, clock)?.map(Arc::new);
+        }
         if let Some(audit) = audit {
             let result = if server.is_ok() { AuditResult::Success } else { AuditResult::Failure };
             audit.server(Operation::ServerStart, result);

@@ -42,21 +42,28 @@ pub(super) struct Loaded {
     times: LoadTimes,
 }
 
-pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>) -> Result<Server, ServerError> {
+/// Opens `audit` once no other server can be using it, so that the caller can record the outcome.
+pub(super) fn start(config: &Config, clock: Clock, audit: &mut Option<Arc<AuditLog>>) -> Result<Server, ServerError> {
     let config = &net::own_names::resolve(config);
     let started = Instant::now();
     let Security { policy, logins } = Security::load(config)?;
-    super::preconditions::check(config)?;
+    super::preconditions::check_directories(config)?;
     // Bind the metrics port and start the admin server first, so that probes can connect while the data loads.
     let metrics_page = scrape::listen(config)?;
     let trace_mask = Arc::new(AtomicI64::new(TRACE_MASK));
     let admin = AdminServer::start(config, policy.clone(), trace_mask.clone())?;
+    let reserved_ports = super::preconditions::reserve_ports(config)?;
+
+    disk_threads::autopurge::before_start(config, clock);
+    *audit = AuditLog::open(config, clock)?.map(Arc::new);
 
     memory_watch::warn_without_budget(config);
     let lock = disk_threads::storage(config, clock).open(FolderLock::take)?;
-    let Loaded { config, driver, log, snapshotter, disk_metrics, rescue, times } = load(config, clock, &policy, audit)?;
+    let Loaded { config, driver, log, snapshotter, disk_metrics, rescue, times } =
+        load(config, clock, &policy, audit.clone())?;
     let (config, storage, zxid) = (&config, snapshotter.storage(), driver.tree.read(Tree::zxid));
 
+    drop(reserved_ports);
     let ports = Ports::open(config)?;
     let (address, secure_address) = (ports.address, ports.secure_address);
     let monitor = Monitor::new(config, driver.clone(), disk_metrics.clone(), times);

@@ -2,6 +2,8 @@
 
 use super::snapshots::Snapshotter;
 use crate::config::Config;
+use crate::disk::FolderLock;
+use crate::os::clock::Clock;
 use crate::policy::guard::Budget;
 use crate::server::{ServerError, thread};
 use std::sync::Arc;
@@ -13,6 +15,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 20;
 /// After this long, a purge removes the remaining files at once.
 const PACING_MAX: Duration = Duration::from_secs(600);
+
+/// Makes room for the files of a start, if space is short and autopurge is on.
+pub(in crate::server) fn before_start(config: &Config, clock: Clock) {
+    let storage = super::storage(config, clock);
+    // If the directories cannot be locked, the start creates them or reports why.
+    if storage.purges()
+        && storage.is_space_short()
+        && let Ok(_lock) = FolderLock::take(storage.dirs())
+    {
+        storage.purge();
+    }
+}
 
 /// Starts the purge thread if autopurge is on.
 pub(in crate::server) fn start(

@@ -57,21 +57,12 @@ pub fn start_over(error: &ServerError) {
     tracing::error!(%error, "cannot restart the process");
 }
 
-/// To be called before a start. Purges if space is short and autopurge is on. After a restart for a full disk, blocks
-/// until a start is worth trying. The result of `while_waiting` is kept alive until then.
+/// To be called before a start. After a restart for a full disk, blocks until a start is worth trying.
+/// The result of `while_waiting` is kept alive until then.
 pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl FnOnce() -> G) {
     let storage = super::storage(config, Clock::default());
     let dirs = storage.dirs();
-    let Some(doing) = std::env::var_os(DISK_WAS_FULL) else {
-        // If another server has locked the directories, the start will report that.
-        if storage.purges()
-            && storage.is_space_short()
-            && let Ok(_lock) = FolderLock::take(dirs)
-        {
-            storage.purge();
-        }
-        return;
-    };
+    let Some(doing) = std::env::var_os(DISK_WAS_FULL) else { return };
     let wanted = storage.space_to_restart(&doing.to_string_lossy(), volume_bytes(dirs));
     let _guard = while_waiting();
     loop {

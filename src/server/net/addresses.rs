@@ -28,9 +28,32 @@ pub(in crate::server) fn anywhere(port: u16) -> [SocketAddr; 2] {
 
 /// Binds a socket, without listening yet. As in Java, `0.0.0.0` and `::` both mean all IPv4 and IPv6 addresses.
 pub(in crate::server) fn socket_at(address: SocketAddr) -> io::Result<Socket> {
+    bound_socket(address, true)
+}
+
+/// Keeps other processes from listening on a port. Connections are refused meanwhile.
+pub(in crate::server) struct Reservation(Socket);
+
+impl Reservation {
+    /// Only a socket without `SO_REUSEADDR` excludes others, but the connections of an earlier server may prevent its bind.
+    pub fn at(address: SocketAddr) -> io::Result<Reservation> {
+        let socket = bound_socket(address, false).or_else(|_| socket_at(address))?;
+        socket.set_reuse_address(false)?;
+        Ok(Reservation(socket))
+    }
+}
+
+impl Drop for Reservation {
+    /// A child process that is just starting may still have a copy of the socket.
+    fn drop(&mut self) {
+        let _ = self.0.set_reuse_address(true);
+    }
+}
+
+fn bound_socket(address: SocketAddr, reuses_address: bool) -> io::Result<Socket> {
     let open = |address: SocketAddr| {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-        socket.set_reuse_address(true)?;
+        socket.set_reuse_address(reuses_address)?;
         if address.is_ipv6() {
             socket.set_only_v6(false)?;
         }

@@ -16,7 +16,7 @@ mod packet_budget;
 mod packet_reader;
 mod ports;
 
-pub(super) use election::{Election, await_election_port, election_port_obstacle};
+pub(super) use election::{Election, await_election_port, reserve_election_port};
 pub(super) use leader::Listener;
 pub(super) use learner::dial;
 pub(super) use link::Link;

@@ -10,7 +10,7 @@ use crate::os::log_limit::LogLimit;
 use crate::os::platform;
 use crate::os::resolver;
 use crate::security::tls::HANDSHAKE;
-use crate::server::net::addresses::{bind, socket_at};
+use crate::server::net::addresses::{Reservation, bind};
 use crate::server::net::named_port;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
 use crate::server::peers::address_book::AddressBook;
@@ -29,29 +29,45 @@ const BIND_ATTEMPTS: u32 = 3;
 const UNABLE_TO_BIND: i32 = 14;
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Why this member can bind none of its election addresses. A host name that is unknown or stale is no obstacle, because
-/// the listener waits for it.
-pub(in crate::server) fn election_port_obstacle(config: &Config) -> Option<(HostPort, io::Error)> {
-    let me = config.more.my_id.filter(|_| config.is_quorum())?;
-    let mut obstacle = None;
+/// Fails if this member can bind none of its election addresses. A host name that is unknown or stale is no obstacle,
+/// because the listener waits for it.
+pub(in crate::server) fn reserve_election_port(
+    config: &Config,
+    me: ServerId,
+) -> Result<Vec<Reservation>, (HostPort, io::Error)> {
+    let addresses = ports::election(config, &AddressBook::new(config, me));
+    let (mut reserved, mut obstacles) = (Vec::new(), Vec::new());
 
-    for (host, port) in ports::election(config, &AddressBook::new(config, me)) {
-        let found = resolver::look_up_quickly(if host.is_empty() { "0.0.0.0" } else { &host }, port);
-        let errors: Option<Vec<_>> = found.into_iter().map(|address| socket_at(address).err()).collect();
-        let error = errors?.into_iter().find(|error| !(is_foreign(error) && is_name(&host)))?;
-        obstacle = Some(((host, port), error));
+    for (host, port) in &addresses {
+        let found = resolver::look_up_quickly(if host.is_empty() { "0.0.0.0" } else { host }, *port);
+        let mut errors = Vec::new();
+        match found.into_iter().find_map(|address| Reservation::at(address).map_err(|error| errors.push(error)).ok()) {
+            Some(reservation) => reserved.push(reservation),
+            None => {
+                let error = errors.into_iter().find(|error| !(is_foreign(error) && is_name(host)));
+                obstacles.extend(error.map(|error| ((host.clone(), *port), error)));
+            }
+        }
     }
-    obstacle
+
+    let is_blocked = obstacles.len() == addresses.len();
+    obstacles.pop().filter(|_| is_blocked).map_or(Ok(reserved), Err)
 }
 
 /// Waits for the election port as long as a listener would, and ends the process in the same way.
-pub(in crate::server) fn await_election_port(config: &Config) {
+pub(in crate::server) fn await_election_port(config: &Config, me: ServerId) -> Vec<Reservation> {
     let attempts = u32::try_from(config.election_port_bind_retry).unwrap_or(BIND_ATTEMPTS);
     let warnings = LogLimit::<()>::default();
 
-    for attempt in 1.. {
-        let Some(((address, error), me)) = election_port_obstacle(config).zip(config.more.my_id) else { return };
-        if attempt == attempts {
+    let mut failed = 0;
+    loop {
+        let (address, error) = match reserve_election_port(config, me) {
+            Ok(reserved) => return reserved,
+            Err(obstacle) => obstacle,
+        };
+
+        failed += 1;
+        if failed == attempts {
             report_failure(&address, me, &error);
             log_output::exit(UNABLE_TO_BIND);
         }

@@ -7,7 +7,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub(in crate::server) use listen::{await_election_port, election_port_obstacle};
+pub(in crate::server) use listen::{await_election_port, reserve_election_port};
 
 use super::address_book::HostPort;
 use super::handshakes::Handshakes;
