@@ -81,7 +81,8 @@ impl Config {
                 let why = format!("must be in the dynamic file {} and not here", path.display());
                 return Err(ConfigError::key(&line.key, why).at_line(Some(line.line)));
             }
-            self.more.ensemble = dynamic_file(&path).map_err(|error| error.in_file(&path))?;
+            let dir = path.with_file_name(".");
+            self.more.ensemble = dynamic_file(&path).map_err(|error| retry_if_unmounted(error.in_file(&path), &dir))?;
             self.more.next_ensemble = self.more.file.as_deref().map(next_file).transpose()?.flatten();
         } else {
             let version = properties.get("version");
@@ -422,10 +423,7 @@ impl Config {
         let Some(id) = self.more.my_id else {
             let why = "is missing; in an ensemble it holds the id of this server, the N of its line server.N";
             let error = ConfigError::new(why).in_file(self.data_dir.join("myid"));
-            // An empty or missing directory may be a volume that is not mounted yet. Use the exit code after which the
-            // service manager restarts the server.
-            let is_bare = std::fs::read_dir(&self.data_dir).map_or(true, |mut entries| entries.next().is_none());
-            return Err(if is_bare { error.exit_with(ExitCode::Unexpected) } else { error });
+            return Err(retry_if_unmounted(error, &self.data_dir));
         };
         if self.extended_types_enabled && id > EXTENDED_TYPES_MY_ID_MAX {
             let why = format!("needs a myid of at most {EXTENDED_TYPES_MY_ID_MAX}, and it is {id}");
@@ -475,6 +473,13 @@ fn next_file(zoo_cfg: &Path) -> Result<Option<Ensemble>, ConfigError> {
     let lines = Properties::parse(&read_file(path)?).map_err(|error| error.in_file(path))?;
     let lines = lines.entries.iter().filter(|line| Ensemble::owns(&line.key) || line.key == "version");
     Ensemble::parse(lines).map(Some).map_err(|error| error.in_file(path))
+}
+
+/// An empty or missing directory may be a volume that is not mounted yet. Its error gets the exit code after which the
+/// service manager restarts the server.
+fn retry_if_unmounted(error: ConfigError, dir: &Path) -> ConfigError {
+    let is_bare = std::fs::read_dir(dir).map_or(true, |mut entries| entries.next().is_none());
+    if is_bare { error.exit_with(ExitCode::Unexpected) } else { error }
 }
 
 /// Reads the server id from the first line of myid. Returns `None` if the file does not exist.
