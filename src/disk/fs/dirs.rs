@@ -397,8 +397,8 @@ fn refused(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> StoreEr
     move |error| {
         let why = match error.kind() {
             io::ErrorKind::ReadOnlyFilesystem => {
-                "the data directory is on a file system that is read-only for this process; under systemd, list dataDir and \
-                 dataLogDir in ReadWritePaths= (systemctl edit oxkeeper)"
+                "the data directory is on a file system that is read-only for this process; under systemd, dataDir and \
+                 dataLogDir must exist, and be listed in ReadWritePaths= (systemctl edit oxkeeper)"
                     .into()
             }
             _ => format!("the data directory {what}: {error}"),
