@@ -140,9 +140,43 @@ def ports_in_use(host):
 
     with socket.create_server(("127.0.0.1", taken)):
         for code, lines in (1, [f"clientPort={taken}"]), (4, ["admin.enableServer=true", f"admin.serverPort={taken}"]), (14, member):
-            host.configure(*lines)
+            host.configure(*lines, "audit.enable=true", "audit.file=audit.log")
             with host.unchanged():
                 host.run("server", host.config, code=code, says=str(taken))
+
+
+def ports_are_held(host):
+    # The second start finds the closed connections of the first. It then blocks on the audit log, just before the load.
+    host.run("init", "--myid", "1")
+    quorum, election = host.spare_ports[:2]
+    member = ["initLimit=5", "syncLimit=5", "standaloneEnabled=false", f"server.1=127.0.0.1:{quorum}:{election}"]
+    host.configure(*member)
+    host.write()
+    os.mkfifo(host.home / "audit")
+    os.chown(host.home / "audit", SERVICE, SERVICE)
+    host.configure(*member, "audit.enable=true", "audit.file=audit")
+
+    with host.process([host.program, "server", host.config], SERVICE, stdout=subprocess.DEVNULL) as server:
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while Path(f"/proc/{server.pid}/wchan").read_text() not in ("wait_for_partner", "fifo_open"):
+            assert server.poll() is None and time.monotonic() < deadline, "the server does not open the audit log"
+            time.sleep(0.05)
+
+        for port in host.port, election:
+            for attempt in socket.create_server, socket.create_connection:
+                with contextlib.suppress(OSError), attempt(("127.0.0.1", port)):
+                    raise AssertionError(f"{attempt.__name__} succeeds on port {port}")
+
+
+def refused_start_purges_nothing(host):
+    while len(list(host.home.glob("data/version-2/snapshot.*"))) < 4:
+        host.write()
+    host.configure("autopurge.purgeInterval=1", "audit.enable=true")
+    with socket.create_server(("127.0.0.1", host.port)), host.unchanged():
+        host.run("server", host.config, code=1, says="result=failure")
+
+    host.write()
+    assert not (host.home / "data/version-2/snapshot.0").exists()
 
 
 def late_credentials(host):
@@ -152,6 +186,12 @@ def late_credentials(host):
     host.configure(f"secureClientPort={host.spare_ports[0]}", "ssl.keyStore.location=late.pem", "ssl.clientAuth=none")
     with host.unchanged():
         host.run("server", host.config, code=1, says="late.pem")
+
+
+def late_dynamic_configuration(host):
+    for file, code in ("unmounted/servers", 1), ("misspelled", 2):
+        host.configure(f"dynamicConfigFile={file}")
+        host.run("server", host.config, code=code, says=file)
 
 
 def root_leaves_no_files(host):
@@ -167,6 +207,35 @@ def root_leaves_no_files(host):
     host.run("backup", foreign, user=0)
     assert {path.stat().st_uid for path in foreign.rglob("*")} == {0}, "a third user was given the data"
     host.run("check", "--user", str(OTHER), user=0, code=2, says=f"User={SERVICE}")
+
+
+def root_prepares_the_service(host):
+    # A private /etc has the unit, and zoo.cfg where Debian keeps it.
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "etc", "/etc"], check=True)
+    host.stack.callback(subprocess.run, ["umount", "/etc"], check=True)
+    unit, config = Path("/etc/systemd/system/oxkeeper.service"), Path("/etc/zookeeper/conf/zoo.cfg")
+    for file in unit, config:
+        file.parent.mkdir(parents=True)
+    unit.write_text(f"User={SERVICE}")
+    shutil.move(host.config, config)
+
+    os.chown(host.home, 0, 0)
+    (host.home / "logs").mkdir()
+    host.run("init", "--myid", "1", user=0)
+    assert {path.stat().st_uid for path in host.home.rglob("*")} == {SERVICE}
+
+    for writable, code, says in ("data", 1, f"ReadWritePaths=-{host.home}/logs "), ("", 0, "ready"):
+        unit.write_text(f"User={SERVICE}\nExecStart=oxkeeper server {config}\nProtectSystem=strict\nReadWritePaths=-{host.home}/{writable}")
+        host.run("check", "/etc/zookeeper/zoo.cfg", user=0, code=code, says=says)
+
+    # The service gets no directory of another server, none with content, and none that it has chosen itself.
+    host.run("init", "other", user=0)
+    (host.home / "used/content").mkdir(parents=True)
+    for name, author in ("used", 0), ("chosen", SERVICE):
+        config.write_text(f"dataDir={host.home}/{name}")
+        os.chown(config, author, author)
+        host.run("init", user=0, says="chown")
+    assert {(host.home / name).stat().st_uid for name in ("other", "used", "chosen")} == {0}
 
 
 def backups_of_another_user(host):
@@ -204,6 +273,7 @@ def tools_find_the_logs(host):
     host.run("txnlog", "verify", says="log.1")
     host.run("txnlog", "range", host.config, "1", "3", says="/n0")
     host.run("snapshot", "dump", host.config, says="/n0")
+    host.run("txnlog", "dump", host.config, says="/n0")
     host.run("doctor")
 
     host.run("purge", "data", "-n", "3", says="dataLogDir")
@@ -239,8 +309,9 @@ def watchdog(host):
                 assert not is_fed or systemd.recv(256) == b"WATCHDOG=1"
 
 
-CHECKS = [java_of_another_user, invisible_writer, hidden_processes, ports_in_use, late_credentials, root_leaves_no_files,
-          backups_of_another_user, backups_leave_space, tools_find_the_logs, journal_priorities, watchdog]
+CHECKS = [java_of_another_user, invisible_writer, hidden_processes, ports_in_use, ports_are_held, refused_start_purges_nothing,
+          late_credentials, late_dynamic_configuration, root_leaves_no_files, root_prepares_the_service, backups_of_another_user,
+          backups_leave_space, tools_find_the_logs, journal_priorities, watchdog]
 
 
 def main():

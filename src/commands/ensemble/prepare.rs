@@ -9,6 +9,7 @@ use serde_json::json;
 use super::member::{Joiner, seed_port};
 use super::{Common, Failure, Outcome, Target, invalid, refused};
 use crate::commands::output_file::{self, Readers};
+use crate::commands::tools::new_dirs;
 use crate::config::{Config, Ensemble, Member, PeerType, Properties, SystemProperties, dynamic, text};
 use crate::disk::{Dirs, RealDisk, owner};
 
@@ -61,6 +62,9 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     ensemble.members.insert(own.id, own);
     let lines = configuration(&settings, &ensemble, &ports);
     let myid = data_dir.join("myid");
+
+    let log_dir = settings.get("dataLogDir").map(|line| &line.value).filter(|dir| !dir.is_empty());
+    new_dirs::provide(&data_dir, log_dir.map_or(data_dir.as_path(), Path::new), Some(&args.file), Some(source))?;
     owner::act_for_owners(&dirs);
     owner::create_dir_all(&data_dir)
         .and_then(|()| output_file::write(&myid, format!("{}\n", args.joiner.id).as_bytes(), Readers::Default))

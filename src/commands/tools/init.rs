@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::json;
 
-use super::in_use;
 use super::output::{Failure, Output};
 use super::tool_disk::remove_staging;
+use super::{in_use, new_dirs};
 use crate::commands::output_file::{self, Readers};
 use crate::commands::tools::installation::{default_config, names_config, parse_path};
 use crate::disk::{Dirs, Disk, RealDisk, StoreError, owner};
@@ -42,7 +42,7 @@ pub struct Init {
 
 /// Creates the directories and files. Returns the exit code.
 pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
-    let (data_dir, log_dir) = target_dirs(args)?;
+    let Target { data_dir, log_dir, source } = target(args)?;
     let dirs = Dirs::new(&data_dir, Some(&log_dir));
     let full: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| dir.is_dir()).collect();
     // The snapshot directory is created last, so an interrupted run leaves at most an empty log directory.
@@ -62,6 +62,10 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     remove_staging(&dirs);
     drop(held);
     dirs.check(&RealDisk, true)?;
+
+    let is_installed = |file: &PathBuf| super::configured_dirs(file).is_ok_and(|(dir, _)| dir == data_dir);
+    let config = source.clone().or_else(|| Some(default_config()).filter(is_installed));
+    new_dirs::provide(&data_dir, &log_dir, config.as_deref(), source.as_deref())?;
     owner::act_for_owners(&dirs);
     owner::create_dir_all(&data_dir).map_err(StoreError::io(&data_dir, "create the directory"))?;
     let write = |path: &Path, text: &str| {
@@ -96,7 +100,14 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-fn target_dirs(args: &Init) -> Result<(PathBuf, PathBuf), Failure> {
+struct Target {
+    data_dir: PathBuf,
+    log_dir: PathBuf,
+    /// The zoo.cfg that names them.
+    source: Option<PathBuf>,
+}
+
+fn target(args: &Init) -> Result<Target, Failure> {
     let named = match args.configfile.as_ref().or(args.data_dir.as_ref()) {
         Some(named) => named.clone(),
         None if args.force => return Err(Failure::new("--force deletes data: name the zoo.cfg or the directory")),
@@ -104,9 +115,9 @@ fn target_dirs(args: &Init) -> Result<(PathBuf, PathBuf), Failure> {
     };
 
     let is_config = args.configfile.is_some() || names_config(&named);
-    let (data_dir, log_dir) = if is_config { super::configured_dirs(&named)? } else { (named, None) };
+    let (data_dir, log_dir) = if is_config { super::configured_dirs(&named)? } else { (named.clone(), None) };
     let log_dir = args.log_dir.clone().or(log_dir).unwrap_or_else(|| data_dir.clone());
-    Ok((data_dir, log_dir))
+    Ok(Target { data_dir, log_dir, source: is_config.then_some(named) })
 }
 
 /// Durably removes the files in `dir`.

@@ -1,4 +1,4 @@
-//! Finds the installed server: its zoo.cfg, and the user of its systemd unit. Must not depend on a tool.
+//! Finds the installed server: its zoo.cfg, and the settings of its systemd unit. Must not depend on a tool.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 /// The path that the manual and the units use.
 const STANDARD_CONFIG: &str = "/etc/zookeeper/zoo.cfg";
 const DEBIAN_CONFIG: &str = "/etc/zookeeper/conf/zoo.cfg";
+const SERVICE_CONFIG_DIR: &str = "/etc/zookeeper";
 const UNIT: &str = "oxkeeper.service";
 /// A file in a later directory replaces one of the same name in an earlier one.
 const UNIT_DIRS: [&str; 3] = ["/usr/lib/systemd/system", "/run/systemd/system", "/etc/systemd/system"];
@@ -41,8 +42,38 @@ fn may_exist(file: &Path) -> bool {
     file.try_exists().unwrap_or(true)
 }
 
+/// Whether a zoo.cfg is meant for the systemd unit.
+pub(super) fn is_service(file: &Path) -> bool {
+    std::path::absolute(file).is_ok_and(|file| file.starts_with(SERVICE_CONFIG_DIR)) || is_unit_config(file)
+}
+
+pub(super) fn is_unit_config(file: &Path) -> bool {
+    unit_config().is_some_and(|started| resolved(&started) == resolved(file))
+}
+
+/// Follows the symbolic links in the part of the path that exists.
+fn resolved(path: &Path) -> PathBuf {
+    let through = |part: &Path| Some(part.canonicalize().ok()?.join(path.strip_prefix(part).ok()?));
+    path.ancestors().find_map(through).unwrap_or_else(|| path.into())
+}
+
+/// Whether the unit's sandbox certainly forbids writing to `dir`.
+pub(super) fn is_read_only_for_unit(dir: &Path) -> bool {
+    const OTHER_GRANTS: [&str; 5] =
+        ["ReadWriteDirectories", "BindPaths", "StateDirectory", "LogsDirectory", "RuntimeDirectory"];
+    let lines = unit_values(&UNIT_DIRS, "ReadWritePaths");
+    // An empty value resets the list.
+    let listed = lines.rsplit(String::is_empty).next().unwrap_or_default().join(" ");
+
+    let is_understood = unit_setting(&UNIT_DIRS, "ProtectSystem").is_some_and(|value| value == "strict")
+        && OTHER_GRANTS.iter().all(|key| unit_setting(&UNIT_DIRS, key).is_none())
+        && !listed.contains(['"', '\'', '\\', '%']);
+    let mut writable = listed.split_whitespace().map(|path| path.trim_start_matches(['-', '+'])).chain(["/dev"]);
+    is_understood && dir.is_absolute() && !writable.any(|path| resolved(dir).starts_with(resolved(path.as_ref())))
+}
+
 /// The configuration that the unit starts.
-pub(super) fn unit_config() -> Option<PathBuf> {
+fn unit_config() -> Option<PathBuf> {
     let command = unit_setting(&UNIT_DIRS, "ExecStart")?;
     let mut arguments = command.split_whitespace().skip_while(|word| !word.ends_with("oxkeeper")).skip(1);
     arguments.find(|word| word.starts_with('/')).map(PathBuf::from)
@@ -53,18 +84,21 @@ pub(super) fn unit_user() -> Option<String> {
     unit_setting(&UNIT_DIRS, "User").map(|name| if name.is_empty() { "root".into() } else { name })
 }
 
-/// The last value of `key` in the unit and its drop-in files.
 fn unit_setting(dirs: &[impl AsRef<Path>], key: &str) -> Option<String> {
+    unit_values(dirs, key).pop()
+}
+
+/// The values of `key` in the unit and its drop-in files, in the order in which they apply.
+fn unit_values(dirs: &[impl AsRef<Path>], key: &str) -> Vec<String> {
     let unit = dirs.iter().map(|dir| dir.as_ref().join(UNIT)).rfind(|file| file.exists());
     let entries = dirs.iter().flat_map(|dir| fs::read_dir(dir.as_ref().join(format!("{UNIT}.d")))).flatten().flatten();
     let by_name = BTreeMap::from_iter(entries.map(|entry| (entry.file_name(), entry.path())));
     let drop_ins = by_name.into_values().filter(|file| file.extension().is_some_and(|it| it == "conf"));
 
-    unit.into_iter().chain(drop_ins).rev().find_map(|file| {
-        let text = fs::read_to_string(file).ok()?.replace("\\\n", " ");
-        let (_, value) = text.lines().filter_map(|line| line.split_once('=')).rfind(|(name, _)| name.trim() == key)?;
-        Some(value.trim().to_owned())
-    })
+    let texts = Vec::from_iter(unit.into_iter().chain(drop_ins).flat_map(fs::read_to_string));
+    let text = texts.join("\n").replace("\\\n", " ");
+    let settings = text.lines().filter_map(|line| line.split_once('='));
+    settings.filter(|(name, _)| name.trim() == key).map(|(_, value)| value.trim().to_owned()).collect()
 }
 
 #[cfg(test)]

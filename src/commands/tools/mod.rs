@@ -11,6 +11,7 @@ mod in_use;
 mod init;
 mod installation;
 mod log_check;
+pub(super) mod new_dirs;
 mod output;
 mod preflight;
 mod purge;
@@ -18,6 +19,7 @@ mod recover;
 mod snapshot;
 mod tool_disk;
 mod txnlog;
+mod user;
 
 #[cfg(test)]
 mod command_tests;

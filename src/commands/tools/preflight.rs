@@ -2,7 +2,6 @@
 //! what would be exposed. It runs the server's own checks and collects their messages. It changes nothing.
 
 mod for_java;
-mod user;
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -16,18 +15,19 @@ use super::in_use;
 use super::log_check::{Category, Finding, Level};
 use super::output::{Failure, Output};
 use super::tool_disk::abandoned_staging;
-use crate::commands::tools::installation::{default_config, parse_path, unit_config};
+use super::user::User;
+use crate::commands::tools::installation::{
+    default_config, is_read_only_for_unit, is_service, is_unit_config, parse_path,
+};
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
 use crate::os::platform;
 use crate::server::{DataSummary, dry_run_recovery, dry_run_settings};
 use crate::wire::printable;
 use for_java::Release;
-use user::User;
 
-/// The systemd unit reads this file, and runs a configuration below [`SERVICE_CONFIG_DIR`].
+/// The systemd unit reads this file.
 const SERVICE_ENVIRONMENT: &str = "/etc/default/oxkeeper";
-const SERVICE_CONFIG_DIR: &str = "/etc/zookeeper";
 
 #[derive(Debug, Default, clap::Args)]
 pub struct Check {
@@ -100,6 +100,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     findings.extend(java_differences(file, &config, &system, &dirs));
     findings.extend(exposures(&config));
     findings.extend(abandoned_staging(&dirs));
+    findings.extend(outside_sandbox(file, &config));
     let is_in_use = sign.is_some();
     // The packages' unit does not run as root, even if the server that it replaces does.
     let stays_root = args.user.is_none() && is_in_use && !is_service(file) && is_served_by_root(&config);
@@ -129,8 +130,16 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     (findings, open_admin_port(&config, data.is_none_or(|data| data.has_open_root)))
 }
 
-fn is_service(file: &Path) -> bool {
-    std::path::absolute(file).is_ok_and(|file| file.starts_with(SERVICE_CONFIG_DIR) || Some(file) == unit_config())
+/// The directories that the installed unit would make read-only for its server.
+fn outside_sandbox(file: &Path, config: &Config) -> Option<Finding> {
+    let mut closed = vec![&config.data_dir, &config.data_log_dir];
+    closed.dedup();
+    closed.retain(|dir| is_unit_config(file) && is_read_only_for_unit(dir));
+
+    let text = format!("the systemd unit does not let the server write {}", closed.first()?.display());
+    let paths = Vec::from_iter(closed.iter().map(|dir| format!("-{}", dir.display()))).join(" ");
+    let remedy = format!("With `systemctl edit oxkeeper`, add ReadWritePaths={paths} under [Service]");
+    Some(Finding::new(Level::Warning, text).remedy(remedy))
 }
 
 fn note(text: impl Into<String>) -> Finding {

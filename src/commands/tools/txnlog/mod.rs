@@ -39,7 +39,8 @@ pub enum Command {
 /// Arguments of `dump`.
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// The log file.
+    /// The log file, or a zoo.cfg for its newest log.
+    #[arg(value_parser = parse_log)]
     file: PathBuf,
     /// Print one JSON object per line.
     #[arg(long)]
@@ -61,6 +62,18 @@ pub struct Range {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+}
+
+fn parse_log(text: &str) -> Result<PathBuf, String> {
+    let path = parse_path(text)?;
+    if !super::is_config(&path) {
+        return Ok(path);
+    }
+
+    let dirs = super::resolve_dirs(&path, None).map_err(|failure| failure.text)?;
+    let logs = dirs.list_logs(&RealDisk).map_err(|error| error.to_string())?;
+    let newest = logs.last().ok_or_else(|| format!("{}: there is no transaction log", dirs.logs.display()))?;
+    Ok(dirs.logs.join(&newest.name))
 }
 
 /// Runs a command; the result is the exit code.

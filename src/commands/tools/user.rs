@@ -2,7 +2,7 @@
 
 use crate::commands::tools::installation::unit_user;
 use crate::commands::tools::log_check::{Finding, Level};
-use crate::disk::{Dirs, Disk, RealDisk};
+use crate::disk::{Dirs, Disk, RealDisk, folder_of};
 use crate::os::platform;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -60,10 +60,14 @@ impl User {
         }
     }
 
+    pub fn group(&self) -> u32 {
+        self.groups[0]
+    }
+
     /// Says what to do if this user cannot write a data directory that belongs to another.
     pub fn lacks_access(&self, dirs: &Dirs) -> Option<Finding> {
-        [&dirs.snapshots, &dirs.logs].into_iter().find_map(|dir| {
-            let (dir, found) = dir.ancestors().take(2).find_map(|dir| Some((dir, dir.metadata().ok()?)))?;
+        [&dirs.snapshots, &dirs.logs].into_iter().find_map(|wanted| {
+            let (dir, found) = wanted.ancestors().find_map(|dir| Some((dir, dir.metadata().ok()?)))?;
             if found.uid() == self.id || self.run(|| RealDisk.check_writable(dir)).ok()?.is_ok() {
                 return None;
             }
@@ -71,6 +75,9 @@ impl User {
             let (owner, own) = (name_of(found.uid()), name_of(self.id));
             let text = format!("{} belongs to {owner}, and the server's user {own} cannot write it", dir.display());
             let remedy = match found.uid() {
+                _ if !folder_of(wanted).exists() => {
+                    format!("Once {} exists, give it to {own} with `chown -R`", folder_of(wanted).display())
+                }
                 0 => format!("Stop the old server, and give dataDir and dataLogDir to {own} with `chown -R`"),
                 _ => format!(
                     "Run the server as the owner: with `systemctl edit oxkeeper`, add User={owner} and Group={} under \
