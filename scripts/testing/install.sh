@@ -76,6 +76,7 @@ install_required() {
         docs | docs-secured) need_java && need_ip && need_openssl && { has curl || packages curl; } ;;
         image | docker | package) need_venv && need_image_base ;;
         package-lint) has lintian rpmlint rpmbuild cpio || packages lintian rpmlint rpm cpio ;;
+        guest) has mmdebstrap qemu-system-x86_64 debugfs git || packages mmdebstrap qemu-system-x86 e2fsprogs git ;;
         formats)
             need_venv || return 1
             has rpmbuild qemu-aarch64 aarch64-linux-gnu-gcc || packages rpm qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross ;;

@@ -29,7 +29,7 @@ is_chosen() { [[ " ${CHOSEN[*]} " =~ \ ($1)\  ]]; }
 
 needs_build() { [ -z "$GIVEN_SERVER" ] || is_chosen 'differential|differential-long|kill9|campaigns'; }
 step_toolchain() {
-    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|macos|package|formats|crate|docker|upgrade|runbooks|saturation|simulation|fuzz'; then
+    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|macos|package|formats|crate|docker|guest|upgrade|runbooks|saturation|simulation|fuzz'; then
         need_rust
     fi
 }
@@ -182,6 +182,7 @@ packaged() {
 step_package() { packaged compat-tests/release/package/run.sh static; }
 step_formats() { packaged compat-tests/release/package/formats.sh x86_64 aarch64; }
 step_package-lint() { only_oxkeeper; compat-tests/release/package/lint.sh; }
+step_guest() { only_oxkeeper; compat-tests/release/guest/run.sh; }
 step_crate() { compat-tests/release/package/crate.sh build; }
 step_macos() { compat-tests/release/macos/check.sh; }
 step_workflow() {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # docker/ without Docker: the entry point writes what the official image would write, and a server comes up behind it;
-# manifests are what Kubernetes' schemas say; the systemd unit is one. `run.sh build` makes the image with buildah, runs it
+# manifests are what Kubernetes' schemas say. `run.sh build` makes the image with buildah, runs it
 # with a read-only root and as its own user, and a client talks to it (needs root; installs buildah and debootstrap).
 # `run.sh compile` does the same with a program that the Dockerfile compiles.
 . "$(dirname "$0")/../../lib/common.sh"
@@ -192,14 +192,5 @@ if [ -x "$CACHE/image-venv/bin/kubernetes-validate" ]; then
         pass image/manifests || fail image/manifests "$(tail -n 1 "$WORK/manifests.log")"
 else
     fail image/kubernetes "$(tail -n 1 "$WORK/pip.log")"
-fi
-if command -v systemd-analyze >/dev/null; then
-    for unit in oxkeeper.service oxkeeper-backup.{service,timer}; do
-        sed "s#/usr/bin/oxkeeper#$OXKEEPER#" "$ROOT/conf/$unit" >"$WORK/$unit"
-    done
-    out="$(systemd-analyze verify "$WORK"/*.{service,timer} 2>&1)"
-    [ -z "$out" ] && pass image/systemd || fail image/systemd "$out"
-else
-    skip image/systemd "there is no systemd-analyze here"
 fi
 case "$MODE" in build | compile) . "$HERE/build.sh" ;; esac

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Starts with a stale pid file, under `ulimit -f` and on a full disk, and the command of the backup unit. run.sh sources this.
+# Starts with a stale pid file, under `ulimit -f` and on a full disk. run.sh sources this.
 
 fresh
 port="$(free_ports 4)"
@@ -19,15 +19,6 @@ for owner in "bystander $SPAWNED" "neighbour $neighbour"; do
     check "second-start-beside-${owner% *}" says 1 "already running" daemon start
     daemon stop >/dev/null 2>&1
 done
-
-backup_unit() (
-    unit="$(sed "s#/usr/bin/oxkeeper#$OXKEEPER#; s#/var/lib/oxkeeper-backup#$WORK/box/tmp#" "$ROOT/conf/oxkeeper-backup.service")"
-    eval "$(sed -n 's/^Environment=//p' <<<"$unit")"
-    export BACKUP_CONFIG="$WORK/box/0.cfg" BACKUP_SERVER="127.0.0.1:$port"
-    "$OXKEEPER" cli -server "$BACKUP_SERVER" create /kept && eval "$(sed -n '/^ExecStart=/{s///;N;p}' <<<"$unit")" &&
-        grep '^oxkeeper_backup_verified_timestamp_seconds [1-9]' "$WORK/box/tmp/backup.prom"
-)
-check backup-unit backup_unit
 
 file_size_limit() {
     local said

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # What is given out (scripts/release): the program with its debug information apart, the Debian package, installed into a
-# small Debian and its server reached from outside, the list of parts, and with `run.sh static` the program that needs no
+# small Debian, the list of parts, and with `run.sh static` the program that needs no
 # library. Needs root; installs debootstrap and, from source, cargo-cyclonedx.
 . "$(dirname "$0")/../../lib/common.sh"
 HERE="$COMPAT/release/package"
@@ -57,30 +57,10 @@ deb() {
         pass package/user || fail package/user "$(chroot "$tree" stat -c '%U:%G %a' /var/lib/zookeeper)"
     [ ! -e "$tree/etc/systemd/system/multi-user.target.wants/oxkeeper.service" ] && pass package/not-enabled || fail package/not-enabled "it is"
 
-    # As the unit starts it: its command, its user.
+    # The scripts start the server here. The unit runs in ../guest.
     port="$(free_ports 3)"
     sed -i "s/^clientPort=.*/clientPort=$port\nadmin.enableServer=false/" "$tree/etc/zookeeper/zoo.cfg"
-    command="$(sed -n 's/^ExecStart=//p' "$tree"/*lib/systemd/system/oxkeeper.service "$tree"/usr/lib/systemd/system/oxkeeper.service 2>/dev/null | head -n 1)"
-    cat >"$WORK/contain" <<'CONTAIN'
-set -e
-tree="$1"; shift
-mount --make-rprivate /
-mount -t proc proc "$tree/proc"
-mount --rbind /dev "$tree/dev"
-exec chroot --userspec=zookeeper:zookeeper "$tree" /usr/bin/env -i PATH=/usr/bin:/bin "$@"
-CONTAIN
-    # shellcheck disable=SC2086
-    spawn "$WORK/server.log" unshare --mount bash "$WORK/contain" "$tree" $command
-    if python3 "$LIB/probe.py" "$port" 30 "$SPAWNED" >/dev/null 2>&1; then
-        "$OXKEEPER" cli -q -server "127.0.0.1:$port" create /package x >/dev/null 2>&1 && [ "$("$OXKEEPER" cli -q -server "127.0.0.1:$port" get /package)" = x ] &&
-            pass package/server || fail package/server "a client is not served"
-        answer="$(nsenter --mount -t "$SPAWNED" chroot --userspec=zookeeper "$tree" /usr/bin/env -i PATH=/usr/bin:/bin /usr/share/oxkeeper/bin/zkServer.sh status 2>&1)"
-        grep -q "Using config: /etc/zookeeper/zoo.cfg" <<<"$answer" && grep -q "^Mode: standalone" <<<"$answer" && pass package/status || fail package/status "$answer"
-        [ -n "$(ls "$tree"/var/lib/zookeeper/version-2/log.* 2>/dev/null)" ] && pass package/data || fail package/data "no log in /var/lib/zookeeper"
-        end_process "$SPAWNED"
-    else
-        fail package/server "$(tail -n 3 "$WORK/server.log")"
-    fi
+    chroot "$tree" oxkeeper init >/dev/null
     local problem
     problem="$(unshare --mount --pid --fork chroot "$tree" /usr/bin/env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin \
         bash -c 'mount -t proc proc /proc && exec bash -s' <"$HERE/privileges.sh" 2>&1)" && pass package/privileges || fail package/privileges "$(tail -n 3 <<<"$problem")"
