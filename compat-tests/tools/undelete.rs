@@ -241,3 +241,36 @@ fn a_backup_of_data_that_is_behind_its_server_fails() {
     zk.ok(&format!("backup data series --server {server} --keep 2"));
     assert_eq!(zk.home.path().join("series").read_dir().unwrap().count(), 1, "only the verified backup is kept");
 }
+
+#[test]
+fn a_recursive_acl_that_locks_the_session_out_reaches_every_znode() {
+    let zk = Fixture::start();
+    zk.script(&["create /app", "create /app/a", "create /app/a/b", "setAcl /app/a world:anyone:a"]);
+
+    zk.ok("cli -q setAcl -R /app world:anyone:ra");
+    assert!(zk.ok("cli -q getAcl /app/a/b").contains(": ra"));
+
+    zk.ok("cli -q setAcl -R /app world:anyone:a");
+    assert!(zk.ok("cli -q getAcl /app/a/b").contains(": a"));
+}
+
+#[test]
+fn find_deletes_only_old_and_unused_znodes() {
+    let zk = Fixture::start();
+    zk.script(&[
+        "create /l",
+        "create /l/leaked",
+        "create /l/leaked/x",
+        "delete /l/leaked/x",
+        "create /l/data x",
+        "create /l/busy",
+    ]);
+    assert_eq!(zk.ok("cli -q find /l -empty -older 1d -delete"), "");
+    assert_eq!(zk.run("cli -q find /l -empty -delete", "").0, 1);
+
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    zk.script(&["create /l/busy/x", "delete /l/busy/x"]);
+    assert_eq!(zk.ok("cli -q find /l -empty -older 1s -delete").trim(), "/l/leaked");
+    assert_eq!(zk.ok("cli -q find / -empty -older 0s -delete").trim(), "/l/busy");
+    assert_eq!(zk.ok("cli -q ls /l").trim(), "[data]");
+}

@@ -35,6 +35,8 @@ pub(crate) struct Step<'a> {
     counter: Option<u32>,
     /// The result of [`sequence::plan`].
     pub lag: Option<sequence::Lag>,
+    /// The counter stays below the one that the znode had.
+    pub loses_counter: bool,
 }
 
 /// The state of a znode on the server.
@@ -72,6 +74,7 @@ impl<'a> Step<'a> {
             source_counter: None,
             counter: Some(0),
             lag: None,
+            loses_counter: false,
         }
     }
 

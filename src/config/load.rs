@@ -428,7 +428,7 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ConfigError> {
 }
 
 /// A duration with one of ZooKeeper 3.10's units, such as `30m`.
-fn duration_ms(text: &str) -> Option<u64> {
+pub(crate) fn duration_ms(text: &str) -> Option<u64> {
     let (number, unit) = text.split_at(text.find(|letter: char| letter.is_ascii_alphabetic())?);
     let units = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", HOUR_MS), ("d", 24 * HOUR_MS)];
     let (_, unit_ms) = units.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;

@@ -38,6 +38,7 @@ pub use error::{ConfigError, ExitCode, Loudness, Note};
 pub use families::FAMILIES;
 pub use jaas::LoginModule;
 pub use keys::{Applies, Bound, Entry, Family, Key, Source, Unit};
+pub(crate) use load::duration_ms;
 pub use load::{More, Origin, Setting};
 pub use properties::{Properties, Property};
 pub use rules::scheme_of_class;

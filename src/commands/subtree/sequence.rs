@@ -20,6 +20,9 @@ const BATCH_BYTES: usize = 32 << 10;
 /// Bytes of a create and a delete, without their paths.
 const PAIR_BYTES: usize = 72;
 
+/// What is said of a znode that loses its counter.
+pub(crate) const LOST: &str = "the sequence counter stays below its old value, so numbers may repeat";
+
 /// Which counters to advance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Counters {
@@ -30,12 +33,23 @@ pub(crate) enum Counters {
 /// A counter that is too low once the children are written.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lag {
-    /// The highest number among the children.
-    pub highest: u32,
+    /// The highest number among the children, if any has one.
+    pub highest: Option<u32>,
     /// The counter after the children are written.
     from: u32,
     /// The counter to reach; the same as `from` if it is not advanced.
     to: u32,
+}
+
+impl Lag {
+    /// The lowest counter with which new children sort after the existing ones.
+    fn least(self) -> u32 {
+        self.highest.map_or(0, |highest| highest + 1)
+    }
+
+    fn breaks_order(self) -> bool {
+        self.from < self.least()
+    }
 }
 
 /// The number that the next sequential child gets. The cversion in a stat counts creates and deletes.
@@ -71,17 +85,31 @@ pub(crate) fn plan(steps: &mut [Step<'_>], choice: Option<Counters>, option: &st
         }
     }
     for (step, (created, highest)) in steps.iter_mut().zip(children) {
-        let Some((highest, counter)) = highest.zip(step.counter) else { continue };
-        let lag =
-            Lag { highest, from: counter.saturating_add(created), to: step.source_counter.unwrap_or(highest + 1) };
-        step.lag = Some(lag).filter(|lag| lag.from < lag.to);
+        let Some((to, counter)) = step.source_counter.or(highest.map(|highest| highest + 1)).zip(step.counter) else {
+            continue;
+        };
+        step.lag = Some(Lag { highest, from: counter.saturating_add(created), to }).filter(|lag| lag.from < lag.to);
+
+        // Advancing fires the watches of a znode that may never have had a sequential child.
+        if highest.is_none() && step.is_present() && choice != Some(Counters::All) {
+            step.give_up_counter();
+        }
     }
     let is_too_far = |steps: &[Step<'_>]| choice.is_none() && distance(steps) > ADVANCE_MAX;
+    if is_too_far(steps) {
+        steps
+            .iter_mut()
+            .filter(|step| step.lag.is_some_and(|lag| lag.highest.is_none()))
+            .for_each(Step::give_up_counter);
+    }
+
     let is_off = choice == Some(Counters::None);
     if is_off || is_too_far(steps) {
         for step in steps.iter_mut() {
-            let shortened = |lag: Lag| Lag { to: if is_off { lag.from } else { lag.highest + 1 }, ..lag };
-            step.lag = step.lag.filter(|lag| lag.from <= lag.highest).map(shortened);
+            let Some(lag) = step.lag else { continue };
+            let to = if is_off { lag.from } else { lag.least() };
+            step.lag = lag.breaks_order().then_some(Lag { to, ..lag });
+            step.loses_counter = to < lag.to;
         }
     }
     match steps.iter().max_by_key(|step| step.distance()).filter(|_| is_too_far(steps)) {
@@ -106,6 +134,14 @@ impl Step<'_> {
         self.lag.map_or(0, |lag| lag.to - lag.from)
     }
 
+    fn give_up_counter(&mut self) {
+        self.loses_counter |= self.lag.take().is_some();
+    }
+
+    fn needs_counter(&self) -> bool {
+        self.lag.is_some_and(Lag::breaks_order)
+    }
+
     fn filler(&self) -> String {
         format!("{}/{FILLER}", self.path.trim_end_matches('/'))
     }
@@ -127,7 +163,7 @@ pub(crate) async fn check_permissions(client: &Client, steps: &mut [Step<'_>]) -
     for step in steps.iter_mut().filter(|step| step.distance() > 0 && step.found != Found::Missing) {
         match cycle(client, &step.filler(), 1, IMPOSSIBLE_VERSION).await {
             Ok(()) | Err(Error::Server(ErrorCode::BAD_VERSION)) => {}
-            Err(Error::Server(_)) if step.lag.is_some_and(|lag| lag.from > lag.highest) => step.lag = None,
+            Err(Error::Server(_)) if !step.needs_counter() => step.give_up_counter(),
             Err(error) => return Err(step.failed(error)),
         }
     }
@@ -135,12 +171,18 @@ pub(crate) async fn check_permissions(client: &Client, steps: &mut [Step<'_>]) -
 }
 
 /// Advances the counters, between `write_nodes` and `write_acls`.
-pub(crate) async fn advance(client: &Client, steps: &[Step<'_>], progress: &dyn Fn(u64)) -> Result<(), Failed> {
-    for step in steps.iter().filter(|step| step.distance() > 0) {
+pub(crate) async fn advance(client: &Client, steps: &mut [Step<'_>], progress: &dyn Fn(u64)) -> Result<(), Failed> {
+    for step in steps.iter_mut().filter(|step| step.distance() > 0) {
         let (path, mut left) = (step.filler(), step.distance() as usize);
         while left > 0 {
             let count = (BATCH_BYTES / (PAIR_BYTES + 2 * path.len())).clamp(1, left);
-            cycle(client, &path, count, -1).await.map_err(|error| step.failed(error))?;
+            match cycle(client, &path, count, -1).await {
+                Err(Error::Server(_)) if !step.needs_counter() => {
+                    step.give_up_counter();
+                    break;
+                }
+                result => result.map_err(|error| step.failed(error))?,
+            }
             left -= count;
             progress(count as u64);
         }
@@ -185,6 +227,26 @@ mod tests {
         for name in ["1795337050", "t-1790337050726", "9999999999", "+000000029", "ééééé9", "29"] {
             assert_eq!(planned(name, None, None), Some(0), "{name}");
         }
-        assert_eq!(planned("0171234567", Some(7), None), Some(0));
+        assert_eq!(planned("0171234567", Some(1), None), Some(0));
+    }
+
+    #[test]
+    fn the_counter_of_a_parent_without_children_is_kept_or_named() {
+        let present = Found::Present { data_differs: false, acl_differs: false };
+        for (counter, found, choice, expected) in [
+            (50, Found::Missing, None, (50, false)),
+            (50, Found::Missing, Some(Counters::None), (0, true)),
+            (9_000_000, Found::Missing, None, (0, true)),
+            (50, present, None, (0, true)),
+            (50, present, Some(Counters::All), (50, false)),
+            (0, present, None, (0, false)),
+        ] {
+            let mut steps = [Step::new("/q".into(), None, &[], CreateMode::Persistent)];
+            steps[0].source_counter = Some(counter);
+            steps[0].found = found;
+
+            plan(&mut steps, choice, "--counters").unwrap();
+            assert_eq!((distance(&steps), steps[0].loses_counter), expected, "{counter} {found:?} {choice:?}");
+        }
     }
 }

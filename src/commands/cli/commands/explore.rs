@@ -1,5 +1,6 @@
 //! The shell commands `tree`, `find` and `watch`, which zkCli.sh does not have.
 
+use super::stale::Stale;
 use super::{Context, number};
 use crate::client::{Client, Error, WatchMode};
 use crate::commands::cli::error::Failure;
@@ -25,10 +26,12 @@ pub(super) const FIND: Options = Options::any(&[
     valued("size", "data size in bytes: exactly N, more than N (+N) or less than N (-N)"),
     valued("owner", "id of the session that owns the ephemeral znode, in hexadecimal"),
     flag("empty", "only znodes without children"),
+    valued("older", "only znodes whose data and children have not changed for this long, such as 12h or 7d"),
+    flag("delete", "delete them, unless they are ephemeral or have data; needs a path, -empty and -older"),
     valued("L", "maximum depth to search"),
 ]);
-pub(super) const FIND_USAGE: &str =
-    "[path] [-name pattern] [-kind kind] [-data text] [-size [+|-]bytes] [-owner session] [-empty] [-L levels]";
+pub(super) const FIND_USAGE: &str = "[path] [-name pattern] [-kind kind] [-data text] [-size [+|-]bytes] [-owner session] [-empty] \
+     [-older age] [-delete] [-L levels]";
 
 pub(super) const WATCH: Options =
     Options::any(&[valued("n", "stop after this many events"), valued("t", "stop after this many seconds")]);
@@ -169,6 +172,12 @@ pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let (top, levels) = (args.positional(1).unwrap_or("/"), levels(args)?);
     crate::commands::cli::path::check(top, false).map_err(Failure::Message)?;
     let criteria = Criteria::of(args)?;
+    let mut stale = args.value("older").map(Stale::older_than).transpose()?;
+    let deletes = args.has("delete");
+    if deletes && !(args.positional(1).is_some() && criteria.empty && stale.is_some()) {
+        return Err(Failure::Message("-delete needs a path, -empty and -older".into()));
+    }
+
     let with_data = criteria.data.is_some();
     let kinds = TypeReader::default();
     let mut refused = None;
@@ -185,14 +194,21 @@ pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
             }
             Err(failure) => Err(failure),
             Ok(found) => {
-                if criteria.accepts(&node.path, &found) {
-                    let Metadata { stat, kind, .. } = &found.metadata;
+                let Metadata { stat, kind, .. } = &found.metadata;
+                let is_spared =
+                    deletes && (node.depth == 0 || stat.data_length > 0 && !with_data && criteria.size.is_none());
+                let is_match = criteria.accepts(&node.path, &found) && !is_spared;
+                if let Some(stale) = &mut stale {
+                    stale.visit(&node.path, stat, *kind, is_match);
+                } else if is_match {
                     cx.print(&Output::Found { path: &node.path, stat, kind: *kind })?;
                 }
                 Ok((node.depth < levels).then_some(found))
             }
         },
     )?;
+    stale.map_or(Ok(()), |stale| stale.finish(cx, deletes))?;
+
     if criteria.kind.is_some() && kinds.unsupported() {
         cx.print_diagnostic(TYPES_UNAVAILABLE);
     }

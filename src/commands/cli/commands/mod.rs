@@ -6,6 +6,7 @@ mod ensemble;
 mod explore;
 mod nodes;
 mod quotas;
+mod stale;
 mod subtree;
 mod transfer;
 mod usage;

@@ -121,8 +121,12 @@ fn read_subtree(
             return Err(Failure::Message(format!("{}: {why}", node.path)));
         }
         let below = if node.depth == 0 { "" } else { &node.path[top.trim_end_matches('/').len()..] };
-        if found.names.iter().any(|name| sequence::suffix(name).is_some()) {
-            counters.insert(below.to_owned(), sequence::counter_of(&found.stat));
+        let counter = sequence::counter_of(&found.stat);
+        // Children that are gone may have been sequential.
+        let has_numbers =
+            counter as usize > found.names.len() || found.names.iter().any(|name| sequence::suffix(name).is_some());
+        if has_numbers && scope != Scope::Root {
+            counters.insert(below.to_owned(), counter);
         }
         let (acl, data) = (std::mem::take(&mut found.acl), found.data.take());
         visit(Entry { path: below.to_owned(), kind: found.kind, acl, data }, &found.stat)?;
@@ -272,6 +276,10 @@ fn write_subtree(cx: &Context, args: &Parsed, document: &Document, top: &str) ->
         }
         apply(cx, &mut steps)?;
     }
+    for step in steps.iter().filter(|step| step.loses_counter) {
+        cx.print_diagnostic(&format!("{}: {}", cx.session.client_path(&step.path), sequence::LOST));
+    }
+
     let present = steps.iter().filter(|step| step.is_present()).count();
     let (overwritten, kept) = if overwrite { (present, 0) } else { (0, present) };
     let (created, ephemeral) = (steps.len() - present, document.nodes.len() - steps.len());

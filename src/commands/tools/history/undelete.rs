@@ -80,6 +80,8 @@ struct Report<'a> {
     /// Parents whose sequence counter is too low unless it is advanced, with the highest number among their children.
     sequence_counters: BTreeMap<&'a str, u32>,
     counters_advanced_by: u64,
+    /// The parents whose counters stay below their old values.
+    lost_counters: Vec<&'a str>,
 }
 
 /// Restores the subtree.
@@ -236,7 +238,8 @@ fn failure(failed: &Failed, state: &str) -> Failure {
 impl<'a> Report<'a> {
     fn add(&mut self, steps: &'a [Step], overwrite: bool) {
         for step in steps {
-            self.sequence_counters.extend(step.lag.map(|lag| (step.path.as_str(), lag.highest)));
+            self.sequence_counters.extend(step.lag.and_then(|lag| Some((step.path.as_str(), lag.highest?))));
+            self.lost_counters.extend(step.loses_counter.then_some(step.path.as_str()));
             match step.found {
                 Found::Missing | Found::Unfinished { .. } => self.created.push(&step.path),
                 _ if !is_within(&step.path, self.path) => {}
@@ -261,6 +264,7 @@ impl<'a> Report<'a> {
             ("keep (differs or is not readable; see --overwrite)", &self.kept),
             ("cannot restore the ephemeral znode", &self.ephemerals),
             (of_counter, &counters),
+            ("sequence numbers may repeat below", &self.lost_counters),
         ];
         for (what, paths) in lists {
             paths.iter().take(limit).try_for_each(|path| writeln!(out, "{what} {}", escape(path)))?;
