@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 
 type Record<'a> = (OpCode, Txn<'a>);
 
-fn check(path: &str) -> Record<'_> {
-    (OpCode::CHECK, Txn::Check { path: Some(path.into()), version: -1 })
+fn check() -> Record<'static> {
+    (OpCode::CHECK, Txn::Check { path: Some("/".into()), version: 0 })
 }
 
 fn failure(error: ErrorCode) -> Record<'static> {
@@ -48,12 +48,12 @@ fn execute<'a>(
             Ok(vec![(OpCode::CREATE, Txn::Create(create))])
         }
         OpCode::REMOVE_RECURSIVE if subtree.len() > number as usize => Err(ErrorCode::NOT_EMPTY),
-        OpCode::TRY_REMOVE if !has_version || children > 0 => Ok(vec![check(path)]),
+        OpCode::TRY_REMOVE if !has_version || children > 0 => Ok(vec![check()]),
         OpCode::REMOVE_RECURSIVE | OpCode::TRY_REMOVE if exists => {
             nodes.retain(|other, _| !subtree.contains(other));
             Ok(subtree.into_iter().map(|path| (OpCode::DELETE, Txn::Delete { path: Some(path.into()) })).collect())
         }
-        _ => Ok(vec![check(path)]),
+        _ => Ok(vec![check()]),
     }
 }
 
@@ -69,7 +69,7 @@ impl History {
                 Err(error) if !batch.is_multi() => return failure(error).1,
                 Err(error) => {
                     if batch.operations.iter().any(|operation| operation.op != OpCode::CREATE) {
-                        records = vec![check("/"); index];
+                        records = vec![check(); index];
                     }
                     records.push(failure(error));
                     records.resize(batch.operations.len(), failure(ErrorCode::RUNTIME_INCONSISTENCY));

@@ -10,7 +10,7 @@ use crate::state::tree::client_stat;
 use crate::wire::jute::{Encode, Reader, put_length, put_text};
 use crate::wire::proto::keeper::{self, CheckStatRequest, Operation, RecursiveRequest};
 use crate::wire::proto::records::{CreateRequest, PathVersionRequest, Stat};
-use crate::wire::proto::{ErrorCode, OpCode, acl, path};
+use crate::wire::proto::{ErrorCode, OpCode, acl};
 
 /// The bytes of a delete in a multi transaction, without those of its path.
 const DELETE_BYTES: usize = 12;
@@ -93,7 +93,7 @@ impl Engine {
             }
             // A failed multi has one record for each operation, so that its reply is the stock one.
             put_length(out, writes.len());
-            (0..index).for_each(|_| put_check(out, "/"));
+            (0..index).for_each(|_| put_check(out));
             multi::put_error(out, refusal);
             (index + 1..writes.len()).for_each(|_| multi::put_error(out, ErrorCode::RUNTIME_INCONSISTENCY));
             return Ok(());
@@ -112,29 +112,29 @@ impl Engine {
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         let start = out.len();
-        let unchanged = match write {
+        match write {
             Write::Stock(part) => return self.part(at, part, out),
             Write::RemoveRecursive(request) => return self.remove_recursive(at, request, left, out),
-            Write::CheckNotExists(request) => self.check_not_exists(at, request).map(|()| &request.path)?,
-            Write::CheckStat(request) => self.check_stat(at, request).map(|()| &request.path)?,
+            Write::CheckNotExists(request) => self.check_not_exists(at, request)?,
+            Write::CheckStat(request) => self.check_stat(at, request)?,
             Write::CreateIfNotExists(create) => {
                 if Mode::from_flag(create.flags).is_some_and(|mode| mode.sequential || mode.container || mode.ttl) {
                     return Err(ErrorCode::BAD_ARGUMENTS);
                 }
                 match multi::put_record(OpCode::CREATE, out, |out| self.create(at, create, out)) {
-                    Err(ErrorCode::NODE_EXISTS) => &create.path,
+                    Err(ErrorCode::NODE_EXISTS) => {}
                     result => return result,
                 }
             }
             Write::TryRemove(request) => {
                 match multi::put_record(OpCode::DELETE, out, |out| self.delete(at, request, out)) {
-                    Err(ErrorCode::NO_NODE | ErrorCode::BAD_VERSION | ErrorCode::NOT_EMPTY) => &request.path,
+                    Err(ErrorCode::NO_NODE | ErrorCode::BAD_VERSION | ErrorCode::NOT_EMPTY) => {}
                     result => return result,
                 }
             }
-        };
+        }
         out.truncate(start);
-        put_check(out, unchanged.as_deref().unwrap_or_default());
+        put_check(out);
         Ok(())
     }
 
@@ -171,7 +171,7 @@ impl Engine {
         let top = request.path.as_deref().unwrap_or_default();
         let (parent, _) = deletable(top)?;
         let Ok(node) = self.node(at, top) else {
-            put_check(out, top);
+            put_check(out);
             return Ok(());
         };
         self.permit(at, &self.node(at, parent)?, acl::DELETE)?;
@@ -240,12 +240,13 @@ fn fields(stat: &Stat) -> impl Iterator<Item = i64> {
     [stat.czxid, stat.mzxid, stat.pzxid, stat.ctime, stat.mtime, stat.ephemeral_owner].into_iter().chain(counters)
 }
 
-/// Appends the record of an operation without effect.
-fn put_check(out: &mut Vec<u8>, full: &str) {
-    // A Java leader never logs an invalid path, so readers of the log do not expect one.
-    let full = if path::is_valid(full) { full } else { "/" };
+/// Appends the record of an operation without effect: a check of the root for any version. A log holds the version plus
+/// one. `clickhouse-keeper-converter` executes each check again, and drops the whole multi if one fails.
+fn put_check(out: &mut Vec<u8>) {
+    const ROOT: &str = "/";
+
     OpCode::CHECK.0.encode(out);
-    put_length(out, 8 + full.len());
-    put_text(out, full);
-    (-1i32).encode(out);
+    put_length(out, 8 + ROOT.len());
+    put_text(out, ROOT);
+    0i32.encode(out);
 }
