@@ -6,7 +6,7 @@ use super::buffer::Buffer;
 use super::handshake::Handshake;
 use super::identities::Principal;
 use super::input::Backpressure;
-use super::keeper::{Dialect, Framing};
+use super::keeper::{Dialect, Framing, HugeReply};
 use super::limits::Usage;
 use super::oversize::Oversize;
 use super::queue::RequestQueue;
@@ -77,6 +77,7 @@ pub struct Connection {
     pub(super) is_disconnected: bool,
     pub(super) handshake: Handshake,
     pub(super) dialect: Dialect,
+    pub(super) huge_reply: HugeReply,
     /// Set if the handshake has asked for 64-bit xids or trace contexts.
     pub(super) framing: Option<Box<Framing>>,
     pub(super) principal: Principal,
@@ -113,6 +114,7 @@ impl Connection {
             is_disconnected: false,
             handshake: Handshake::default(),
             dialect: Dialect::Stock,
+            huge_reply: HugeReply::None,
             framing: None,
             principal,
             sasl: Exchange::default(),

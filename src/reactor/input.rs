@@ -305,6 +305,7 @@ impl Reactor {
             let length = if is_open || self.keeper.is_none() { length } else { keeper::handshake_length(length, body) };
             let op = op_of(body).filter(|_| is_open);
             if length > self.settings.frame_max {
+                let limits = limits.in_dialect(connection.dialect, self.settings.frame_max, self.limits.memory());
                 match Verdict::of(length, is_open, op, limits) {
                     Verdict::Accept => {}
                     Verdict::AwaitHeader => break,

@@ -91,6 +91,12 @@ impl Usage {
         self.waits_for.is_some()
     }
 
+    /// Makes the next request wait outside any pool, until [`Usage::cancel_wait`].
+    pub(super) fn park(&mut self) {
+        self.waits_for = Some((Resource::Output, 0));
+        self.granted = None;
+    }
+
     /// Returns whether a request was waiting. The connection keeps its position in the pool's queue.
     pub(super) fn cancel_wait(&mut self) -> bool {
         self.waits_for.take().is_some()
@@ -170,6 +176,10 @@ impl Limits {
         }
     }
 
+    pub(super) fn memory(&self) -> usize {
+        self.memory
+    }
+
     pub(super) fn pool(&self, resource: Resource) -> &Pool {
         &self.pools[resource as usize]
     }
@@ -199,7 +209,10 @@ impl Limits {
         let holds = |resource| self.counted(connection, resource) > 0;
         let holds_replies = holds(Resource::Output) || connection.usage.shared_reply.is_some();
 
-        if holds_replies && is_short(Resource::Output) || connection.usage.read_ahead > 0 && self.is_read_ahead_full() {
+        if holds_replies && is_short(Resource::Output)
+            || connection.huge_reply.blocks_others()
+            || connection.usage.read_ahead > 0 && self.is_read_ahead_full()
+        {
             return Some(CloseReason::UnreadReplies);
         }
         (holds(Resource::Input) && is_short(Resource::Input)).then_some(CloseReason::IncompleteRequest)

@@ -41,11 +41,27 @@ impl Reactor {
         };
         // Little is left of it, or the connection would be backed up.
         connection.output.unshare_reply();
-        let reply_max = self.limits.reply_max(connection, is_last);
+        let mut reply_max = self.limits.reply_max(connection, is_last);
+        let mut multi_read = self.multi_read;
+        let may_be_huge =
+            reply_max == usize::MAX && connection.dialect.is_keeper_read(op) && op != OpCode::FILTERED_LIST;
+        if let Some(extensions) = self.keeper.as_ref().filter(|_| may_be_huge) {
+            let Some(allowed) = connection.huge_reply.begin_read(&extensions.huge_replies) else {
+                connection.usage.park();
+                return false;
+            };
+            reply_max = allowed;
+            multi_read = multi_read.for_keeper(self.limits.memory());
+        }
+
         let discovered = self.keeper.as_ref().and_then(|extensions| {
             let name = keeper::discovered_name(op, body)
                 .filter(|name| !keeper::is_shadowed(tree, name, &mut self.log, now_ms))?;
-            extensions.discover(name, connection, self.settings.frame_max)
+            extensions.discover(
+                name,
+                connection,
+                keeper::read_request_max(self.settings.frame_max, self.limits.memory()),
+            )
         });
         let (dialect, discovered) = (connection.dialect, discovered.as_deref());
         let request = ReadRequest {
@@ -72,7 +88,7 @@ impl Reactor {
         };
         let (zxid_floor, batch) =
             (connection.handshake.zxid_floor(), Some((batch, connection.queue.set_watches_cursor())));
-        let limits = ReadLimits { reply_max, zxid_floor, batch, multi_read: self.multi_read, dialect, discovered };
+        let limits = ReadLimits { reply_max, zxid_floor, batch, multi_read, dialect, discovered };
         let (policy, out) = (&self.settings.policy, connection.output.end());
         if !is_last && out.capacity() <= buffer::KEEP {
             out.reserve(PIPELINED_OUTPUT);
@@ -82,6 +98,10 @@ impl Reactor {
         let answer = &connection.output.waiting()[start..];
         if progress != Progress::Done {
             match progress {
+                Progress::TooLarge(_) if reply_max == keeper::ORDINARY_BYTES_MAX => {
+                    connection.output.consume(0);
+                    connection.huge_reply = keeper::HugeReply::Wanted;
+                }
                 Progress::TooLarge(bytes) => {
                     connection.output.consume(0);
                     self.limits.wait(number, connection, Resource::Output, bytes);
@@ -121,7 +141,7 @@ impl Reactor {
             connection.usage.consume_grant();
             connection.activity.mark_progress();
             // `keeper::Framing` rewrites the output.
-            if self.is_scheduled && connection.framing.is_none() {
+            if self.is_scheduled && connection.framing.is_none() && size <= keeper::ORDINARY_BYTES_MAX {
                 self.limits.share_reply(connection, size);
             }
         }

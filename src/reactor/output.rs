@@ -101,6 +101,9 @@ impl Reactor {
             connection.touch_session(now_ms);
         }
         connection.is_socket_full = !connection.output.is_empty();
+        if !connection.is_socket_full {
+            connection.huge_reply.sent();
+        }
         connection.is_socket_full
     }
 }

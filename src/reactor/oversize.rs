@@ -4,6 +4,7 @@
 
 use super::client_log::Topic;
 use super::input::Frame;
+use super::keeper::{Dialect, read_request_max};
 use super::set_watches::is_set_watches;
 use super::work::REQUEST_WORK;
 use super::{Number, Reactor, Turn, op_of};
@@ -18,6 +19,7 @@ const EXCESS_MAX: usize = 64 << 20;
 #[derive(Clone, Copy)]
 pub(super) struct LengthLimits {
     set_watches: usize,
+    multi_read: usize,
     discarded: usize,
 }
 
@@ -36,6 +38,7 @@ impl Verdict {
             _ if !has_session => Verdict::Close,
             None if length <= limits.set_watches.max(limits.discarded) => Verdict::AwaitHeader,
             Some(op) if is_set_watches(op) && length <= limits.set_watches => Verdict::Accept,
+            Some(OpCode::MULTI_READ) if length <= limits.multi_read => Verdict::Accept,
             // A client would not notice that one of these requests has failed, and would continue without its watches
             // or its identity.
             Some(OpCode::SET_WATCHES | OpCode::SET_WATCHES2 | OpCode::AUTH | OpCode::SASL) => Verdict::Close,
@@ -63,10 +66,24 @@ impl Oversize {
     }
 }
 
+impl LengthLimits {
+    /// ClickHouse is told the limit for reads, so a longer write must not cost it its session.
+    pub(super) fn in_dialect(self, dialect: Dialect, frame_max: usize, memory: usize) -> Self {
+        match dialect {
+            Dialect::Stock => self,
+            _ => LengthLimits {
+                multi_read: read_request_max(frame_max, memory),
+                discarded: frame_max + EXCESS_MAX,
+                ..self
+            },
+        }
+    }
+}
+
 impl Reactor {
     pub(super) fn length_limits(&self) -> LengthLimits {
         let discarded = if self.answers_oversize { self.settings.frame_max + EXCESS_MAX } else { 0 };
-        LengthLimits { set_watches: self.set_watches_max, discarded }
+        LengthLimits { set_watches: self.set_watches_max, multi_read: 0, discarded }
     }
 
     /// Discards the part of `bytes` that belongs to the connection's oversize request, and returns its length.

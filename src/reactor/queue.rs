@@ -40,7 +40,7 @@ fn reply_bytes(tree: &Tree, dialect: Dialect, op: OpCode, body: &[u8], identitie
         OpCode::MULTI_READ | OpCode::GET_EPHEMERALS => ANY_SIZE,
         // No write may carry this read of a virtual `/keeper` znode, because only the reactor can switch the connection
         // to Keeper's dialect.
-        OpCode::GET_DATA if keeper::discovered_name(op, body).is_some() && node().is_none() => ANY_SIZE,
+        OpCode::GET_DATA if keeper::discovered_name(op, body).is_some() => ANY_SIZE,
         OpCode::GET_DATA => node().map_or(0, |node| node.data_len()),
         OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => match node().map_or(&[][..], |node| node.children()) {
             children if children.len() > ESTIMATED_MAX => ANY_SIZE,

@@ -127,6 +127,14 @@ impl MultiReadLimits {
         let limit = |limit| usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         MultiReadLimits { ops_max: limit(ops_max), bytes_max: limit(bytes_max).min(Self::BYTES_MAX) }
     }
+
+    /// The limits in Keeper's dialect, on a server that may use `memory`. A size that the operator has chosen stays.
+    pub(super) fn for_keeper(self, memory: usize) -> Self {
+        match self.bytes_max == Self::DEFAULT.bytes_max {
+            true => MultiReadLimits { bytes_max: (memory / 4).clamp(self.bytes_max, Self::BYTES_MAX), ..self },
+            false => self,
+        }
+    }
 }
 
 /// The limits for one call of [`execute_within`].

@@ -3,6 +3,7 @@
 //! memory are in `limits`.
 
 use super::connection::{Connection, State};
+use super::keeper::HugeReply;
 use super::limits::Resource;
 use super::work::HEAVY_MS;
 use super::{Reactor, Turn};
@@ -59,6 +60,7 @@ impl Reactor {
         let is_paused = self.mode.is_paused();
         let mut delayed = Vec::new();
         let mut stalled = Vec::new();
+        let mut retried = Vec::new();
         let mut queued_input = 0;
 
         for (number, connection) in self.connections.iter_mut() {
@@ -92,9 +94,14 @@ impl Reactor {
             if connection.is_delayed && !is_paused {
                 delayed.push(number);
             }
+            if matches!(connection.huge_reply, HugeReply::Wanted) && connection.usage.cancel_wait() {
+                retried.push(number);
+            }
         }
 
         // The order of a hash table must not reach the outputs.
+        retried.sort_unstable();
+        turn.flush.extend(retried);
         delayed.sort_unstable();
         stalled.sort_unstable_by_key(|(number, _)| *number);
         for number in delayed {

@@ -7,10 +7,13 @@
 mod accounting;
 mod framing;
 pub(crate) mod fuzz;
+mod huge_replies;
 mod reply;
 
 pub(super) use accounting::{count_namespaces, growing_results, reply_bytes};
 pub(super) use framing::{Framing, handshake_length};
+pub(crate) use huge_replies::HugeReplySlot;
+pub(super) use huge_replies::{HugeReply, ORDINARY_BYTES_MAX};
 pub(crate) use reply::put_reply;
 
 use super::client_log::{ClientLog, Topic};
@@ -18,6 +21,7 @@ use super::connection::{Connection, State};
 use crate::state::tree::Tree;
 use crate::telemetry::talkers::path_of;
 use crate::wire::proto::{OpCode, keeper};
+use std::sync::Arc;
 
 const ROOT: &str = "/keeper";
 
@@ -34,14 +38,15 @@ const WRITE_FLAGS: u16 = flag(2) | flag(3) | flag(4) | flag(6) | flag(9);
 /// The content of `/keeper/api_version`. It tells clients that predate the feature flags that FILTERED_LIST and
 /// MULTI_READ are supported.
 const API_VERSION: &str = "2";
-/// ClickHouse accepts no lower `max_request_size`.
-const REQUEST_SIZE_MIN: usize = 1_024;
+/// The longest multiRead, unless `jute.maxbuffer` is higher: about half a million paths.
+const READ_REQUEST_BYTES_MAX: usize = 64 << 20;
 
 /// The settings of the extensions.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Extensions {
     /// `keeperExtensions.availabilityZone`.
     pub availability_zone: Option<String>,
+    pub huge_replies: Arc<HugeReplySlot>,
 }
 
 /// The requests that a connection may send.
@@ -79,7 +84,7 @@ pub(super) fn discovered_name(op: OpCode, body: &[u8]) -> Option<&str> {
 
 impl Extensions {
     /// The data of the znode with this name below `/keeper`. Reading the flags switches the connection's dialect.
-    pub(super) fn discover(&self, name: &str, connection: &mut Connection, frame_max: usize) -> Option<Vec<u8>> {
+    pub(super) fn discover(&self, name: &str, connection: &mut Connection, request_max: usize) -> Option<Vec<u8>> {
         let State::Open { touch, .. } = &connection.state else { return None };
         let (dialect, data) = match name {
             "feature_flags" if touch.client.offer_keeper_writes() => {
@@ -87,7 +92,7 @@ impl Extensions {
             }
             "feature_flags" => (Dialect::KeeperReads, READ_FLAGS.to_be_bytes().into()),
             "api_version" => (Dialect::KeeperReads, API_VERSION.into()),
-            "max_request_size" => (Dialect::Stock, frame_max.max(REQUEST_SIZE_MIN).to_string().into()),
+            "max_request_size" => (Dialect::Stock, request_max.to_string().into()),
             "availability_zone" => (Dialect::Stock, self.availability_zone.clone()?.into()),
             _ => return None,
         };
@@ -96,9 +101,16 @@ impl Extensions {
     }
 }
 
-/// Whether the tree has a real `/keeper`. It takes precedence, because it belongs to an application.
+/// The longest multiRead in Keeper's dialect, on a server that may use `memory`. Writes stay limited by `frame_max`.
+pub(super) fn read_request_max(frame_max: usize, memory: usize) -> usize {
+    READ_REQUEST_BYTES_MAX.min(memory / 16).max(frame_max)
+}
+
+/// Whether `/keeper` belongs to an application, and so takes precedence. A copy of a Keeper's tree does not: its flags
+/// would promise what this server may lack.
 pub(super) fn is_shadowed(tree: &Tree, name: &str, log: &mut ClientLog, now_ms: i64) -> bool {
-    let is_shadowed = tree.find(ROOT).is_some();
+    let has = |name| tree.find(&format!("{ROOT}/{name}")).is_some();
+    let is_shadowed = tree.find(ROOT).is_some() && !has("feature_flags") && !has("api_version");
     if is_shadowed
         && name == "feature_flags"
         && let Some(withheld) = log.pass(Topic::KeeperShadowed, now_ms)

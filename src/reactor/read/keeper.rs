@@ -10,12 +10,9 @@ use crate::wire::proto::records::{MULTI_END, MultiHeader, PathWatchRequest};
 use crate::wire::proto::{ErrorCode, OpCode, acl};
 use std::collections::VecDeque;
 
-/// The most znodes that the recursive lists of one request visit, and the most bytes that they return.
-const RECURSIVE_NODES_MAX: usize = 50_000;
-const RECURSIVE_BYTES_MAX: usize = 4 << 20;
-/// A multiRead starts no further operation once its filters have skipped this many children. Skipped children are not
-/// in the reply, so the reply's size does not bound the work.
-const SKIPPED_MAX: usize = 1_000_000;
+/// A multiRead starts no further operation once it has skipped this many znodes more than the tree has, which takes
+/// repeated paths. Filtered and unreadable children are not in the reply, so the reply's size does not bound the work.
+const SKIPPED_EXCESS_MAX: usize = 1_000_000;
 /// The error for an exceeded limit, which fails the whole request. No operation returns this code for another reason,
 /// so it can be told from the failure of a single operation.
 const OVER_LIMIT: ErrorCode = ErrorCode::BAD_ARGUMENTS;
@@ -27,8 +24,7 @@ struct Reply<'r, 'a> {
     out: &'r mut Vec<u8>,
     actions: &'r mut Vec<WatchAction>,
     start: usize,
-    recursive_nodes: usize,
-    recursive_bytes: usize,
+
     skipped: usize,
 }
 
@@ -39,13 +35,13 @@ pub(super) fn run(
     actions: &mut Vec<WatchAction>,
 ) -> Result<(), Failure> {
     let (op, start) = (read.request.op, out.len());
-    let mut reply = Reply { read, listings, out, actions, start, recursive_nodes: 0, recursive_bytes: 0, skipped: 0 };
+    let mut reply = Reply { read, listings, out, actions, start, skipped: 0 };
     for (index, part) in operations(op, read.request.body).enumerate() {
         let part = part?;
         if op != OpCode::MULTI_READ {
             return reply.operation(part);
         }
-        if index >= read.multi_read.ops_max || reply.skipped > SKIPPED_MAX {
+        if index >= read.multi_read.ops_max || reply.skipped > read.tree.node_count() + SKIPPED_EXCESS_MAX {
             return Err(OVER_LIMIT.into());
         }
         read.visit(1);
@@ -161,12 +157,8 @@ impl Reply<'_, '_> {
                 }
                 let length = top.len() + below.len() + 1 + child.name_bytes().len();
                 read.visit(1);
-                self.recursive_nodes += 1;
-                self.recursive_bytes += 4 + length;
-                if self.recursive_nodes > RECURSIVE_NODES_MAX || self.recursive_bytes > RECURSIVE_BYTES_MAX {
-                    return Err(OVER_LIMIT.into());
-                }
                 if read.permit(child, acl::READ).is_err() {
+                    self.skipped += 1;
                     continue;
                 }
                 self.may_add(4 + length)?;

@@ -75,6 +75,7 @@ impl Ports {
             answers_oversize: config.oversize_request_reply(),
             keeper: config.keeper_extensions_enabled().then(|| crate::reactor::keeper::Extensions {
                 availability_zone: config.keeper_extensions_availability_zone(),
+                huge_replies: Arc::default(),
             }),
             skips_received: config.watch_catch_up_skip_received(),
             multi_read: MultiReadLimits::new(

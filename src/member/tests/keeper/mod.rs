@@ -56,7 +56,7 @@ fn results(parts: impl IntoIterator<Item = (OpCode, ErrorCode, Vec<u8>)>) -> Vec
 
 fn start(setup: Setup) -> World {
     let mut world = setup.with(|setup| (setup.member.keeper_extensions, setup.member.audit) = (true, true)).start();
-    world.reactors[0].keeper = Some(Extensions { availability_zone: Some("west".into()) });
+    world.reactors[0].keeper = Some(Extensions { availability_zone: Some("west".into()), ..Extensions::default() });
     world
 }
 
@@ -108,7 +108,7 @@ impl World {
 #[test]
 fn the_member_answers_discovery_and_stores_nothing() {
     let (mut world, a) = with_nodes(&[]);
-    for (name, value) in [("api_version", "2"), ("max_request_size", "1048576"), ("availability_zone", "west")] {
+    for (name, value) in [("api_version", "2"), ("max_request_size", "67108864"), ("availability_zone", "west")] {
         assert_eq!(data(&world.call(a, on(OpCode::GET_DATA, &format!("/keeper/{name}"), &[0]))), value.as_bytes());
     }
     assert_eq!(world.call(a, on(OpCode::GET_DATA, "/keeper/other", &[0])).err, ErrorCode::NO_NODE);
@@ -153,4 +153,13 @@ fn a_truncated_request_gets_an_error_and_changes_nothing() {
         }
     }
     assert!(world.tree().digest() == digest && world.reactors[0].watches().is_empty());
+}
+
+#[test]
+fn the_flags_in_a_copy_of_a_keepers_tree_are_not_served() {
+    let (mut world, _) = with_nodes(&["/keeper", FLAGS]);
+    let client = world.connect(0);
+
+    assert_eq!(world.read_flags(client), ALL_FLAGS);
+    assert_eq!(world.call(client, ensure("/a", 0)).err, OK);
 }

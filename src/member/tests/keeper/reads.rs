@@ -48,7 +48,7 @@ fn a_recursive_list_goes_level_by_level_up_to_the_clients_limit() {
 fn bounded_a_read_over_the_servers_limits_fails_as_a_whole() {
     let (mut world, a) = with_nodes(&["/a", &format!("/a/{}", "x".repeat(100_000))]);
     let lists = |count| batch(OpCode::MULTI_READ, vec![with_int(OpCode::LIST_RECURSIVE, "/a", -1); count]);
-    assert_eq!(world.call(a, lists(42)).err, ErrorCode::BAD_ARGUMENTS);
+    assert_eq!(world.call(a, lists(42)).err, OK);
     world.reactors[0].multi_read = MultiReadLimits::new(2, 0);
     assert_eq!([3, 2].map(|count| world.call(a, lists(count)).err), [ErrorCode::BAD_ARGUMENTS, OK]);
     world.reactors[0].multi_read = MultiReadLimits::new(0, 1_000);
@@ -122,4 +122,38 @@ fn bounded_no_write_carries_a_multi_read_that_an_earlier_write_makes_large() {
     world.turn(0, Some((a.number, &[])));
     world.settle();
     assert!(world.has_node("/b"));
+}
+
+#[test]
+fn only_a_read_may_exceed_jute_maxbuffer_and_a_write_keeps_its_connection() {
+    let (mut world, a) = with_nodes(&[]);
+    let path = format!("/{}", "x".repeat(600_000));
+
+    assert_eq!(world.call(a, batch(OpCode::MULTI_READ, vec![on(OpCode::EXISTS, &path, &[0]); 2])).err, OK);
+    assert_eq!(world.call(a, batch(OpCode::MULTI, vec![create(&path); 2])).err, ErrorCode::BAD_ARGUMENTS);
+    assert!(!world.is_closed(a));
+}
+
+#[test]
+fn bounded_huge_replies_are_held_one_at_a_time() {
+    let (mut world, a) = with_nodes(&["/a"]);
+    let b = world.connect(0);
+    world.read_flags(b);
+    world.set(a, 1, "/a", &vec![0; 1_000_000]);
+    world.settle();
+    world.replies(a);
+
+    for client in [a, b] {
+        world.post(client, 2, batch(OpCode::MULTI_READ, vec![on(OpCode::GET_DATA, "/a", &[0]); 70]));
+        world.turn(0, Some((client.number, &[])));
+    }
+    assert_eq!(world.results(b), []);
+    assert!(!world.reactors[0].can_resume(b.number, 0));
+    assert_eq!(world.results(a), [(2, OK)]);
+
+    world.reactors[0].sent(a.number, 0, || 0);
+    world.reactors[0].enforce_limits(0, 0, &mut Turn::default());
+    assert!(world.reactors[0].can_resume(b.number, 0));
+    world.turn(0, Some((b.number, &[])));
+    assert_eq!(world.results(b), [(2, OK)]);
 }

@@ -1,0 +1,64 @@
+//! ClickHouse reads a whole queue or table in one multiRead, where it would send single reads to Apache ZooKeeper. Such a
+//! reply may be far larger than the pools of `limits` allow for. So a server holds only one at a time, and the others
+//! wait (BOUNDED).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// A larger reply needs the [`HugeReplySlot`].
+pub(in crate::reactor) const ORDINARY_BYTES_MAX: usize = 64 << 20;
+
+/// The right to hold a huge reply, which all reactors share. The flags order no other memory.
+#[derive(Debug, Default)]
+pub(crate) struct HugeReplySlot {
+    is_taken: AtomicBool,
+    is_wanted: AtomicBool,
+}
+
+#[derive(Debug)]
+pub(in crate::reactor) struct Permit(Arc<HugeReplySlot>);
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.0.is_wanted.store(false, Ordering::Relaxed);
+        self.0.is_taken.store(false, Ordering::Relaxed);
+    }
+}
+
+/// A connection's claim to the slot.
+#[derive(Debug, Default)]
+pub(in crate::reactor) enum HugeReply {
+    #[default]
+    None,
+    /// The next read needs the slot.
+    Wanted,
+    Holding(Permit),
+}
+
+impl HugeReply {
+    /// The largest reply that the next read may have, or `None` if it must wait. An earlier reply has been sent by now.
+    pub fn begin_read(&mut self, slot: &Arc<HugeReplySlot>) -> Option<usize> {
+        if !matches!(self, HugeReply::Wanted) {
+            *self = HugeReply::None;
+            return Some(ORDINARY_BYTES_MAX);
+        }
+
+        if slot.is_taken.swap(true, Ordering::Relaxed) {
+            slot.is_wanted.store(true, Ordering::Relaxed);
+            return None;
+        }
+        *self = HugeReply::Holding(Permit(slot.clone()));
+        Some(usize::MAX)
+    }
+
+    /// The connection's output has left the server.
+    pub fn sent(&mut self) {
+        if matches!(self, HugeReply::Holding(_)) {
+            *self = HugeReply::None;
+        }
+    }
+
+    pub fn blocks_others(&self) -> bool {
+        matches!(self, HugeReply::Holding(Permit(slot)) if slot.is_wanted.load(Ordering::Relaxed))
+    }
+}
