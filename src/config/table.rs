@@ -116,6 +116,10 @@ super::tls_table::with_tls_keys! { [
         "Rate limits for subtrees, such as /app=1000. A request counts towards the longest matching path.";
 }
 methods {
+    request_rate_delay: bool = Key::prop("requestRate.delay", Truth, "false", Now),
+        "Delay requests above a rate limit instead of rejecting them. The connections take turns.";
+    blocked_clients: Vec<String> = Key::prop("blockedClients", List, "", Now).otherwise("none"),
+        "Addresses, networks and identities that may not connect, such as 10.0.0.7, 10.1.0.0/16 or sasl:bob.";
     multi_read_max_ops: i32 = Key::prop("multiRead.maxOps", IntOrDefault, "0", Now),
         "Maximum number of operations in a multiRead; 0 or less means unlimited.";
     multi_read_max_response_bytes: i64 = Key::prop("multiRead.maxResponseBytes", IntOrDefault, "67108864", Now).unit(Bytes),

@@ -1,8 +1,11 @@
 //! Admission checks for a request: the memory and disk budgets, the rate limits, and the eager ACL check. The rules
 //! themselves are in `policy::guard` and `security::auth`.
 
+use super::client_log::Topic;
+use super::growth::{adds_nothing, only_removes};
 use super::set_watches::is_set_watches;
 use super::{Number, Reactor};
+use crate::policy::guard::Limit;
 use crate::state::tree::Tree;
 use crate::telemetry::talkers::path_of;
 use crate::wire::jute::{Decode, Reader};
@@ -10,31 +13,66 @@ use crate::wire::proto::acl;
 use crate::wire::proto::records::{CreateRequest, SetAclRequest};
 use crate::wire::proto::{Class, ErrorCode, OpCode, path};
 
+/// Every write adds to the log. So while disk space is short, one that adds no data passes only up to this size.
+const SMALL_WRITE_BYTES: usize = 4 << 10;
+
+/// Pings, setWatches and closeSession are always served, so that a client can keep, resume and close its session.
+pub(super) fn is_limited(op: OpCode) -> bool {
+    matches!(op.class(), Some(Class::Read | Class::Write)) && !is_set_watches(op)
+}
+
 impl Reactor {
-    /// The error for a request that exceeds a budget or a rate limit. Pings, setWatches and closeSession are always
-    /// served, so that a client can keep, resume and close its session.
-    pub(super) fn refusal(&mut self, number: Number, op: OpCode, body: &[u8], now_ms: i64) -> Option<ErrorCode> {
-        let settings = &self.settings;
-        if !matches!(op.class(), Some(Class::Read | Class::Write)) || is_set_watches(op) {
+    /// The error for a request that exceeds a budget or a rate limit.
+    pub(super) fn refusal(
+        &mut self,
+        tree: &Tree,
+        number: Number,
+        op: OpCode,
+        body: &[u8],
+        now_ms: i64,
+    ) -> Option<ErrorCode> {
+        if !is_limited(op) {
             return None;
         }
-        let refusal = if settings.budget.refuses(op, body, settings.field_max) {
-            ErrorCode::QUOTA_EXCEEDED
-        } else {
-            let rate = settings.rates.as_ref().and_then(|_| self.connections.get(number)?.principal.rate());
-            let identity = rate.is_none_or(|rate| rate.admits(now_ms));
-            let prefix = || {
-                settings.prefix_rates.is_empty()
-                    || path_of(op, body).is_none_or(|path| settings.prefix_rates.admit(path, now_ms))
-            };
-            if identity && prefix() {
-                return None;
-            }
-            self.stats.refused_for_rate += 1;
-            ErrorCode::THROTTLED_OP
-        };
+        if self.exceeds_budget(tree, number, op, body) {
+            self.stats.refused += 1;
+            return Some(ErrorCode::QUOTA_EXCEEDED);
+        }
+
+        let limit = self.exceeded_rate(number, op, body, now_ms)?;
         self.stats.refused += 1;
-        Some(refusal)
+        self.stats.refused_for_rate += 1;
+        self.limit_hits.record(limit, now_ms);
+        if let Some(connection) = self.connections.get(number)
+            && let Some(withheld) = self.log.pass(Topic::OverRate, now_ms)
+        {
+            tracing::info!(peer = %connection.remote, path = path_of(op, body), withheld, "this server {}", limit.effect());
+        }
+        Some(ErrorCode::THROTTLED_OP)
+    }
+
+    fn exceeds_budget(&self, tree: &Tree, number: Number, op: OpCode, body: &[u8]) -> bool {
+        let budget = &self.settings.budget;
+        if !budget.refuses(op, body, self.settings.field_max) {
+            return false;
+        }
+
+        let is_current = self.connections.get(number).is_some_and(|connection| !connection.queue.has_writes());
+        budget.lacks_disk() && body.len() > SMALL_WRITE_BYTES || !adds_nothing(tree, op, body, is_current)
+    }
+
+    /// A delete is never refused, because a lock that is not released outlasts the overload.
+    fn exceeded_rate(&self, number: Number, op: OpCode, body: &[u8], now_ms: i64) -> Option<Limit> {
+        let prefixes = &self.settings.prefix_rates;
+        let rate = self.settings.rates.as_ref().and_then(|_| self.connections.get(number)?.principal.rate());
+        if rate.is_none() && prefixes.is_empty() || self.pacer.is_enabled || only_removes(op, body).is_some() {
+            return None;
+        }
+
+        if rate.is_some_and(|rate| !rate.admits(now_ms)) {
+            return Some(Limit::IdentityRate);
+        }
+        path_of(op, body).is_some_and(|path| !prefixes.admit(path, now_ms)).then_some(Limit::PrefixRate)
     }
 
     /// The error for a write that the ACLs in the local tree forbid (`ZooKeeperServer.authWriteRequest`). Unlike in

@@ -25,6 +25,7 @@ pub(super) enum Topic {
     Oversize,
     BadLength,
     KeeperShadowed,
+    OverRate,
     TooManyLargeRequests,
 }
 

@@ -77,6 +77,8 @@ pub struct Connection {
     pub(super) is_disconnected: bool,
     pub(super) handshake: Handshake,
     pub(super) dialect: Dialect,
+    /// The client has asked for Keeper's feature flags, whether or not it got any.
+    pub(crate) is_clickhouse: bool,
     pub(super) huge_reply: HugeReply,
     /// Set if the handshake has asked for 64-bit xids or trace contexts.
     pub(super) framing: Option<Box<Framing>>,
@@ -114,6 +116,7 @@ impl Connection {
             is_disconnected: false,
             handshake: Handshake::default(),
             dialect: Dialect::Stock,
+            is_clickhouse: false,
             huge_reply: HugeReply::None,
             framing: None,
             principal,

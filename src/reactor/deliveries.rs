@@ -6,7 +6,7 @@ use super::limits::SMALL_REPLY;
 use super::messages::CloseReasons;
 use super::queue::PendingWrite;
 use super::work::ITERATION_WORK;
-use super::{CloseReason, Delivery, Item, Listings, Number, Reactor, Turn, statistics};
+use super::{CloseReason, Delivery, Item, Listings, Number, Reactor, Turn, keeper, statistics};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::proto::{ErrorCode, Zxid};
@@ -136,7 +136,10 @@ impl Reactor {
             return;
         }
         let (reply, _) = split_reply(delivered);
-        connection.put_reply(reply);
+        match write.as_ref().filter(|_| connection.is_clickhouse) {
+            Some(write) => connection.put_reply(&keeper::with_known_errors(write.op, reply)),
+            None => connection.put_reply(reply),
+        }
         if self.settings.ensemble {
             self.readings.record(metrics::REQUESTS_IN_SESSION_QUEUE, connection.queue.len() as i64 + 1);
         }

@@ -34,8 +34,8 @@ impl Principal {
         &self.name
     }
 
-    pub(super) fn rate(&self) -> Option<&Rate> {
-        self.rate.as_deref()
+    pub(super) fn rate(&self) -> Option<&Arc<Rate>> {
+        self.rate.as_ref()
     }
 }
 

@@ -7,7 +7,10 @@ use super::limits::{Limits, TIGHT_INPUT};
 use super::oversize::{Oversize, Verdict};
 use super::set_watches::is_set_watches;
 use super::work::{self, ITERATION_WORK, REQUEST_WORK};
-use super::{CloseReason, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, is_submitted, keeper, op_of, statistics};
+use super::{
+    CloseReason, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, is_submitted, keeper, op_of, pacing, statistics,
+};
+use crate::policy::guard::Limit;
 use crate::policy::throttle::{Entry, RequestThrottle, WaitingRequest, pauses_reading};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -38,6 +41,8 @@ pub(super) struct Backpressure {
     carries_too_much: bool,
     /// Since when the next request has waited for the request throttle.
     throttled_ms: Option<i64>,
+    /// The next request waits for its turn in a rate limit (see `pacing.rs`).
+    pub is_paced: bool,
 }
 
 impl Backpressure {
@@ -47,7 +52,11 @@ impl Backpressure {
     }
 
     pub(super) fn is_throttled(&self) -> bool {
-        self.throttled_ms.is_some()
+        self.throttled_ms.is_some() || self.is_paced
+    }
+
+    pub(super) fn end_pacing(&mut self) {
+        self.held_back |= std::mem::take(&mut self.is_paced);
     }
 
     /// Marks a request that waits for the request throttle for resumption.
@@ -61,6 +70,7 @@ impl Connection {
     /// for resumption.
     pub(super) fn stop_waiting(&mut self) {
         self.backpressure.end_throttling();
+        self.backpressure.end_pacing();
         self.backpressure.held_back |= self.usage.cancel_wait();
     }
 
@@ -172,7 +182,7 @@ impl Reactor {
     }
 
     fn can_proceed(&self, connection: &Connection, load: usize) -> bool {
-        connection.backpressure.throttled_ms.is_none()
+        !connection.backpressure.is_throttled()
             && !connection.waits_in_pause(self.mode.is_paused())
             && !connection.usage.is_waiting()
             && is_within_limits(connection, &self.limits, self.outstanding_max(), load)
@@ -336,6 +346,19 @@ impl Reactor {
                 connection.backpressure.held_back = true;
                 break;
             }
+            connection.backpressure.is_paced = false;
+            if self.pacer.is_enabled
+                && let Some(request) = op.zip(frame.get(8..))
+                && !self.pacer.admits(
+                    number,
+                    pacing::buckets(tree, connection, &self.settings.prefix_rates, request),
+                    now_ms,
+                )
+            {
+                connection.wait_for_rate();
+                self.limit_hits.record(Limit::DelayingRate, now_ms);
+                break;
+            }
             let write_work =
                 write.map_or(0, |(op, body)| work::of_write(op, body, connection.principal.ids(), &self.watches));
             if write_work > 0 && !self.limits.admit_write(number, connection, write_work) {
@@ -346,6 +369,7 @@ impl Reactor {
             if entry == Entry::Stall {
                 connection.backpressure.throttled_ms.get_or_insert(now_ms);
                 self.readings.add(metrics::REQUEST_THROTTLE_WAIT_COUNT, 1);
+                self.limit_hits.record(Limit::RequestThrottle, now_ms);
                 break;
             }
             let waited_ms = connection.backpressure.throttled_ms.take().map_or(0, |since_ms| now_ms - since_ms);
@@ -357,6 +381,7 @@ impl Reactor {
                 self.readings.add(metrics::STALE_REQUESTS, i64::from(stale));
             }
             used += 4 + length;
+            self.pacer.proceeded(number);
             self.work.add(REQUEST_WORK + length.max(write_work.min(ITERATION_WORK)));
             connection.usage.release_frame();
             self.stats.received += 1;

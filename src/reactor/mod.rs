@@ -21,6 +21,7 @@ mod closing;
 mod connection;
 mod deliveries;
 mod events;
+mod growth;
 mod handshake;
 mod identities;
 mod input;
@@ -35,6 +36,7 @@ mod messages;
 mod mode;
 mod output;
 mod oversize;
+mod pacing;
 mod pause;
 mod pings;
 mod pool;
@@ -75,7 +77,7 @@ pub(crate) use read::MultiReadLimits;
 pub(crate) use watched_paths::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::ITERATION_WORK;
 
-use crate::policy::guard::{Budget, PrefixRates, Rates};
+use crate::policy::guard::{Budget, LimitHits, PrefixRates, Rates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::security::auth::Policy;
 use crate::security::auth::sasl::Logins;
@@ -182,6 +184,7 @@ pub struct Reactor {
     fan_out: FanOut,
     listings: Listings,
     limits: Limits,
+    pacer: pacing::Pacer,
     work: WorkMeter,
     send_queue: SendQueue,
     withheld: Withheld,
@@ -205,6 +208,7 @@ pub struct Reactor {
     /// `oversizeRequest.reply`.
     pub(crate) answers_oversize: bool,
     pub(crate) multi_read: MultiReadLimits,
+    pub(crate) limit_hits: Arc<LimitHits>,
     /// Set if `keeperExtensions.enabled`.
     pub(crate) keeper: Option<keeper::Extensions>,
     /// Whether `KeyAuthenticationProvider` is configured.
@@ -232,6 +236,7 @@ impl Reactor {
             fan_out: FanOut::default(),
             listings: Listings::default(),
             limits: Limits::new(1, usize::MAX),
+            pacer: pacing::Pacer::default(),
             work: WorkMeter::default(),
             send_queue: SendQueue::default(),
             withheld: Withheld::default(),
@@ -246,6 +251,7 @@ impl Reactor {
             set_watches_max: 0,
             answers_oversize: false,
             multi_read: MultiReadLimits::DEFAULT,
+            limit_hits: Arc::default(),
             keeper: None,
             has_key_scheme: false,
             skips_received: true,
@@ -276,6 +282,7 @@ impl Reactor {
 
     /// Removes a connection whose socket is closed. Returns its session, which stays open.
     pub fn closed(&mut self, number: Number) -> Option<SessionId> {
+        self.pacer.closed(number);
         self.watches.close(number);
         self.watches.remove_closed(HEAVY_WORK);
         let mut connection = self.connections.remove(number)?;

@@ -5,6 +5,7 @@ use super::auditing::Audited;
 use super::client_log::Topic;
 use super::connection::State;
 use super::input::Frame;
+use super::keeper::{is_greeting, known_error};
 use super::limits::SMALL_REPLY;
 use super::local_reads::LocalRead;
 use super::pings::PING_XID;
@@ -64,13 +65,14 @@ impl Reactor {
                 turn,
             );
         }
+        connection.is_clickhouse |= is_greeting(op, body);
         let syncs = self.linearizable.covers(op, body);
         let violates_read_only =
             self.mode.is_read_only() && (op.class() == Some(Class::Write) || op == OpCode::SYNC || syncs);
         let refusal = match (violates_read_only, refused) {
             (true, _) => Some(ErrorCode::NOT_READ_ONLY),
             (_, Some(_)) => refused,
-            _ => match self.refusal(number, op, body, now_ms) {
+            _ => match self.refusal(tree, number, op, body, now_ms) {
                 None if self.settings.eager_acl_check => self.eager_acl_error(tree, number, op, body),
                 refusal => refusal,
             },
@@ -80,7 +82,8 @@ impl Reactor {
             (None, _) => {
                 self.close_with_error(number, (xid, -1, ErrorCode::UNIMPLEMENTED), CloseReason::UnknownOperation, turn)
             }
-            (Some(_), refused @ Some(_)) => {
+            (Some(_), Some(error)) => {
+                let refused = Some(if connection.is_clickhouse { known_error(error) } else { error });
                 connection.enqueue_read(tree, xid, op, &[], refused, now_ms);
                 self.talkers.request_received(op, body, frame.len());
                 self.execute_queued_reads(tree, number, now_ms, turn);

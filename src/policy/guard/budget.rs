@@ -7,7 +7,7 @@ use crate::wire::jute::{Decode, DecodeError, Reader};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::keeper::CheckStatRequest;
 use crate::wire::proto::records::{CreateRequest, CreateTtlRequest, MultiHeader, PathVersionRequest, SetDataRequest};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 /// The configured limits. 0 disables a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -49,6 +49,15 @@ impl Shortage {
         1 << self as u8
     }
 
+    /// The key that sets the limit.
+    pub(crate) fn key(self) -> &'static str {
+        match self {
+            Shortage::Memory => "memoryBudgetInMb",
+            Shortage::Disk => "diskBudgetInMb",
+            Shortage::Reserve => "diskReserveInMb",
+        }
+    }
+
     /// The name of the limit in log messages.
     pub fn name(self) -> &'static str {
         match self {
@@ -62,24 +71,40 @@ impl Shortage {
 /// The budgets of a server, and whether they are used up.
 #[derive(Debug, Default)]
 pub struct Budget {
-    budgets: Budgets,
+    /// The fields of [`Budgets`]. They order no other memory.
+    limits: [AtomicU64; 3],
     short: AtomicU8,
 }
 
 impl Budget {
     /// Creates a budget that reports no shortage until the first measurement.
     pub fn new(budgets: Budgets) -> Self {
-        Budget { budgets, short: AtomicU8::new(0) }
+        let budget = Budget::default();
+        budget.set_limits(budgets);
+        budget
+    }
+
+    /// They take effect with the next measurement.
+    pub(crate) fn set_limits(&self, Budgets { memory, disk, reserve }: Budgets) {
+        self.limits
+            .iter()
+            .zip([memory, disk, reserve])
+            .for_each(|(limit, bytes)| limit.store(bytes, Ordering::Relaxed));
+    }
+
+    pub(crate) fn limits(&self) -> Budgets {
+        let [memory, disk, reserve] = self.limits.each_ref().map(|limit| limit.load(Ordering::Relaxed));
+        Budgets { memory, disk, reserve }
     }
 
     /// Whether any limit is set, so that the usage must be measured.
     pub fn is_limited(&self) -> bool {
-        self.budgets != Budgets::default()
+        self.limits() != Budgets::default()
     }
 
     /// The memory budget in bytes, if there is one.
     pub(crate) fn memory(&self) -> Option<u64> {
-        Some(self.budgets.memory).filter(|bytes| *bytes > 0)
+        Some(self.limits().memory).filter(|bytes| *bytes > 0)
     }
 
     /// Records a measurement. Returns the shortages that have begun and those that have ended.
@@ -98,7 +123,7 @@ impl Budget {
 
     /// A shortage that `already` exists ends only when the usage is within the limit by a margin of 5 %.
     fn is_short(&self, shortage: Shortage, usage: &Usage, already: bool) -> bool {
-        let Budgets { memory, disk, reserve } = self.budgets;
+        let Budgets { memory, disk, reserve } = self.limits();
         let above = |used: u64, limit: u64| limit > 0 && used > if already { limit - limit / 20 } else { limit };
         match shortage {
             Shortage::Memory => above(usage.memory, memory),

@@ -5,7 +5,9 @@
 //! limit without a lock. Must not depend on any layer but `wire`.
 
 mod budget;
+mod hits;
 mod rate;
 
 pub use budget::{Budget, Budgets, Shortage, Usage, grows};
+pub(crate) use hits::{ACTIVE_MS, Limit, LimitHits};
 pub use rate::{PrefixRates, Rate, Rates};

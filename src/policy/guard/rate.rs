@@ -36,6 +36,18 @@ impl Rate {
         self.due_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
     }
 
+    /// Takes the next free place, however late it is. Returns the time from which the request may be served.
+    pub(crate) fn reserve(&self, now_ms: i64) -> i64 {
+        self.due_ns.fetch_max(now_ms.saturating_mul(1_000_000), Ordering::Relaxed);
+        let due_ns = self.due_ns.fetch_add(self.interval_ns, Ordering::Relaxed) + self.interval_ns;
+        (due_ns - SECOND_NS) / 1_000_000
+    }
+
+    /// Gives back a reserved place.
+    pub(crate) fn refund(&self) {
+        self.due_ns.fetch_sub(self.interval_ns, Ordering::Relaxed);
+    }
+
     /// Whether the bucket has drained, so that it is equivalent to a new one.
     pub fn is_rested(&self, now_ms: i64) -> bool {
         self.due_ns.load(Ordering::Relaxed) <= now_ms.saturating_mul(1_000_000)
@@ -51,12 +63,12 @@ pub trait Rates: fmt::Debug + Send + Sync {
 
 /// Rate limits for subtrees. A request counts against the longest configured prefix of its path.
 #[derive(Debug, Default)]
-pub struct PrefixRates(BTreeMap<String, Rate>);
+pub struct PrefixRates(BTreeMap<String, Arc<Rate>>);
 
 impl PrefixRates {
     /// Creates the limits from pairs of a path and its requests per second.
     pub fn new(rates: impl IntoIterator<Item = (String, u32)>) -> Self {
-        PrefixRates(rates.into_iter().map(|(path, rate)| (path, Rate::new(rate))).collect())
+        PrefixRates(rates.into_iter().map(|(path, rate)| (path, Arc::new(Rate::new(rate)))).collect())
     }
 
     /// Whether no subtree has a limit.
@@ -66,13 +78,17 @@ impl PrefixRates {
 
     /// Whether a request at this path is served now.
     pub fn admit(&self, path: &str, now_ms: i64) -> bool {
+        self.bucket(path).is_none_or(|rate| rate.admits(now_ms))
+    }
+
+    pub(crate) fn bucket(&self, path: &str) -> Option<&Arc<Rate>> {
         let mut at = path;
         loop {
             if let Some(rate) = self.0.get(at) {
-                return rate.admits(now_ms);
+                return Some(rate);
             }
             at = match at.rsplit_once('/') {
-                Some(("", "")) | None => return true,
+                Some(("", "")) | None => return None,
                 Some(("", _)) => "/",
                 Some((parent, _)) => parent,
             };

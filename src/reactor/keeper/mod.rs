@@ -5,12 +5,14 @@
 //! contexts, `read::keeper` has the reads, `reply` answers the writes, and `accounting` has the estimates and metrics.
 
 mod accounting;
+mod errors;
 mod framing;
 pub(crate) mod fuzz;
 mod huge_replies;
 mod reply;
 
 pub(super) use accounting::{count_namespaces, growing_results, reply_bytes};
+pub(super) use errors::{is_greeting, known_error, with_known_errors};
 pub(super) use framing::{Framing, handshake_length};
 pub(crate) use huge_replies::HugeReplySlot;
 pub(super) use huge_replies::{HugeReply, ORDINARY_BYTES_MAX};

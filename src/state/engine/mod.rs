@@ -10,6 +10,7 @@ mod golden_tests;
 #[cfg(test)]
 mod model_tests;
 mod outstanding;
+mod pending_usage;
 mod prepare;
 mod reaper;
 mod replay;
@@ -99,8 +100,11 @@ pub struct Engine {
     digest: u64,
     /// Changes that a hard quota refused, by namespace.
     pub(crate) over_quota: BTreeMap<String, i64>,
+    /// The wall-clock time of the last such refusal.
+    pub(crate) over_quota_ms: Option<i64>,
     /// Rate limits for warnings that clients can cause. Every write waits while such a warning is logged.
     soft_quota: LogLimiter,
+    hard_quota: LogLimiter,
     too_long: LogLimiter,
     sequence_overflow: LogLimiter,
 }
@@ -119,6 +123,8 @@ impl Engine {
             zxid: tree.zxid(),
             digest: tree.digest(),
             over_quota: BTreeMap::new(),
+            over_quota_ms: None,
+            hard_quota: LogLimiter::new(WARNING_INTERVAL_MS),
             soft_quota: LogLimiter::new(WARNING_INTERVAL_MS),
             too_long: LogLimiter::new(WARNING_INTERVAL_MS),
             sequence_overflow: LogLimiter::new(WARNING_INTERVAL_MS),

@@ -2,6 +2,7 @@
 //! the tree, so that a pipelined request is validated against the state to which it will be applied.
 
 use super::change_queue::{ChangeQueue, Position};
+use super::pending_usage::PendingUsage;
 use crate::security::auth::IndexedAcl;
 use crate::state::tree::{AclId, Node, NodeId, Owner, Resolved, Tree, is_open_acl};
 use crate::wire::proto::Zxid;
@@ -81,6 +82,7 @@ struct Close {
 
 #[derive(Debug, Default)]
 pub(super) struct Outstanding {
+    pub usage: PendingUsage,
     queue: ChangeQueue<Change>,
     by_owner: ByOwner,
     /// One for each create and setData, in their order. Kept separate from `queue`, because another thread reads it.
@@ -181,11 +183,13 @@ impl Outstanding {
             && let Some(change) = self.queue.pop_back()
         {
             disown(&mut self.by_owner, &change, VecDeque::pop_back);
+            self.usage.roll_back(change.zxid);
         }
     }
 
     pub(super) fn applied(&mut self, zxid: Zxid) {
         self.applied = self.applied.max(Some(zxid));
+        self.usage.applied(zxid);
         while self.resolved.pop_front_if(|(of, _)| *of <= zxid).is_some() {}
     }
 

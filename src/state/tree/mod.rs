@@ -450,6 +450,11 @@ impl Tree {
         }
     }
 
+    /// The path whose quota counts this one.
+    pub(crate) fn quota_prefix<'p>(&self, path: &'p str) -> Option<&'p str> {
+        self.quotas.prefix_of(path)
+    }
+
     fn audience(&self, id: AclId) -> Audience {
         match id {
             AclId::OPEN => Audience::Everyone,

@@ -257,13 +257,27 @@ impl Engine {
         }
     }
 
-    /// Checks the quotas against the applied tree, ignoring outstanding changes, as Java does.
+    /// Unlike in Java, outstanding changes count, and a write that adds nothing passes even above the quota.
     fn within_quota(&mut self, at: &TxnContext<'_>, path: &str, count: i64, bytes: i64) -> Result<(), Refusal> {
-        if !self.rules.enforce_quota || !at.tree.has_quotas() {
-            return Ok(());
-        }
-        match at.tree.exceeds_quota(path, count, bytes) {
-            Some(over) if over.hard => {
+        let Some(prefix) = self.enforced_quota(at, path) else { return Ok(()) };
+        let (pending_count, pending_bytes) = self.outstanding.usage.of(prefix);
+        let growth = |change: i64, pending: i64| if change > 0 { change + pending } else { 0 };
+
+        match at.tree.exceeds_quota(path, growth(count, pending_count), growth(bytes, pending_bytes)) {
+            Some(Exceeded { hard: true, what, limit, value, .. }) => {
+                if let Some(withheld) = self.hard_quota.pass(at.request.time_ms) {
+                    let session = format_args!("{:#x}", at.request.session);
+                    tracing::warn!(
+                        path,
+                        prefix,
+                        limit,
+                        value,
+                        session,
+                        withheld,
+                        "rejecting a write: hard {what} quota exceeded"
+                    );
+                }
+                self.over_quota_ms = Some(at.request.time_ms);
                 self.count_over_quota(path);
                 Err(ErrorCode::QUOTA_EXCEEDED)
             }
@@ -276,6 +290,10 @@ impl Engine {
             }
             None => Ok(()),
         }
+    }
+
+    fn enforced_quota<'p>(&self, at: &TxnContext<'_>, path: &'p str) -> Option<&'p str> {
+        self.rules.enforce_quota.then(|| at.tree.quota_prefix(path)).flatten()
     }
 
     /// Rejects a transaction that is too long to be read back. It can be longer than its request, because each `auth`
@@ -306,6 +324,12 @@ impl Engine {
 
     /// Records a node's state after this transaction, and updates the tree digest.
     fn put(&mut self, at: &TxnContext<'_>, path: &str, before: Option<&NodeView>, after: Option<NodeView>) {
+        if let Some(prefix) = self.enforced_quota(at, path) {
+            let bytes = |node: Option<&NodeView>| node.map_or(0, |node| node.data_len as i64);
+            let count = i64::from(after.is_some()) - i64::from(before.is_some());
+            self.outstanding.usage.push(at.zxid, prefix, (count, bytes(after.as_ref()) - bytes(before)));
+        }
+
         let of = |node: Option<&NodeView>| node.map_or(0, |node| node.digest);
         self.digest = digest::replace(self.digest, path, of(before), of(after.as_ref()));
         self.outstanding.put(at.zxid, path, after);

@@ -1,0 +1,103 @@
+//! Whether a write adds to the data or only removes some, judged by the local tree. Budgets and rate limits use this to
+//! spare the requests that end an overload.
+
+use crate::state::tree::Tree;
+use crate::wire::jute::{Decode, Encode, Reader};
+use crate::wire::proto::OpCode;
+use crate::wire::proto::acl::Acl;
+use crate::wire::proto::keeper::{Operation, operations};
+use crate::wire::proto::records::{CreateRequest, SetAclRequest, SetDataRequest};
+use hashbrown::HashMap;
+
+/// The create modes that append a number to the name.
+const SEQUENTIAL_FLAGS: [i32; 3] = [2, 3, 6];
+/// About what a znode takes beside its path, data and ACL.
+const NODE_BYTES: usize = 128;
+
+fn is_removal(op: OpCode) -> bool {
+    matches!(op, OpCode::DELETE | OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE)
+}
+
+/// The first path that a request deletes, if it has only deletes and conditions.
+pub(super) fn only_removes(op: OpCode, body: &[u8]) -> Option<&str> {
+    if !is_removal(op) && op != OpCode::MULTI {
+        return None;
+    }
+
+    let mut first = None;
+    for part in operations(op, body) {
+        match part.ok()? {
+            Operation { op: OpCode::CHECK | OpCode::CHECK_NOT_EXISTS | OpCode::CHECK_STAT, .. } => {}
+            part if is_removal(part.op) => first = first.or(Some(part.path)),
+            _ => return None,
+        }
+    }
+    str::from_utf8(first?).ok()
+}
+
+/// Whether the tree is no larger after this write. `is_current`: no earlier write of the client is outstanding.
+pub(super) fn adds_nothing(tree: &Tree, op: OpCode, body: &[u8], is_current: bool) -> bool {
+    let growth = match op {
+        OpCode::SET_ACL => acl_growth(tree, body),
+        _ => {
+            let mut sizes = Sizes { tree, is_current, changed: HashMap::new() };
+            operations(op, body).map(|part| sizes.growth(part.ok()?)).sum()
+        }
+    };
+    growth.is_some_and(|bytes| bytes <= 0)
+}
+
+fn acl_bytes(tree: &Tree, path: &str) -> Option<usize> {
+    let list = tree.acl(tree.get(path)?.acl()).map_or_else(Acl::open_unsafe, |list| list.to_vec());
+    Some(Some(list).to_bytes().len())
+}
+
+fn acl_growth(tree: &Tree, body: &[u8]) -> Option<i64> {
+    let request = SetAclRequest::decode(&mut Reader::unlimited(body)).ok()?;
+    // Such an entry expands to the client's identities.
+    if request.acl.iter().flatten().any(|entry| entry.scheme.as_deref() == Some("auth")) {
+        return None;
+    }
+    Some(request.acl.to_bytes().len() as i64 - acl_bytes(tree, request.path.as_deref()?)? as i64)
+}
+
+/// The sizes of the znodes while the operations of one request take effect.
+struct Sizes<'a> {
+    tree: &'a Tree,
+    is_current: bool,
+    /// The length of the data, or `None` after a delete.
+    changed: HashMap<&'a str, Option<usize>>,
+}
+
+impl<'a> Sizes<'a> {
+    /// The bytes that an operation adds; `None` if it is malformed.
+    fn growth(&mut self, part: Operation<'a>) -> Option<i64> {
+        let path = str::from_utf8(part.path).ok()?;
+        let size = |data: Option<usize>| data.map_or(0, |bytes| (NODE_BYTES + path.len() + bytes) as i64);
+        let before = self.changed.get(path).copied().unwrap_or_else(|| Some(self.tree.get(path)?.data_len()));
+
+        let after = match part.op {
+            OpCode::CHECK | OpCode::CHECK_NOT_EXISTS | OpCode::CHECK_STAT => before,
+            OpCode::DELETE => None,
+            // It may delete no znode, or many.
+            OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE => {
+                self.is_current = false;
+                before
+            }
+            OpCode::SET_DATA if before.is_none() && self.is_current => None,
+            OpCode::SET_DATA => Some(part.decode::<SetDataRequest<'_>>().ok()?.data.map_or(0, <[u8]>::len)),
+            _ => {
+                let create: CreateRequest<'_> = part.decode().ok()?;
+                let data = Some(create.data.map_or(0, <[u8]>::len));
+                if SEQUENTIAL_FLAGS.contains(&create.flags) {
+                    return Some(size(data));
+                }
+                // The create of an existing znode fails, or has no effect.
+                if self.is_current { before.or(data) } else { before.max(data) }
+            }
+        };
+
+        self.changed.insert(path, after);
+        Some(size(after) - size(before))
+    }
+}
