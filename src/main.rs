@@ -94,7 +94,8 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
     config.log_notes();
     systemd::notify("STATUS=Loading the data");
     oxkeeper::server::wait_for_space(&config);
-    match Server::start(&config).and_then(|server| run(server, &shutdown)) {
+    let started = Server::start(&config).inspect(|server| server.enable_reload(&config, system));
+    match started.and_then(|server| run(server, &shutdown)) {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             // After a shutdown signal the process exits, instead of restarting and waiting for disk space.

@@ -15,10 +15,10 @@ const RULES: &[(&str, &str)] = &[
     ("wire::printable", ""),
     ("wire::proto", "wire::jute"),
     ("lineage", "wire"),
-    ("config", "wire"),
+    ("policy::guard", "wire"),
+    ("config", "wire policy::guard"),
     ("os::platform", ""),
     ("os", "config"),
-    ("policy::guard", "wire"),
     ("policy::throttle", "wire"),
     ("disk::fs", "mutant wire config os::platform"),
     ("disk::format", "mutant wire lineage disk::fs"),
@@ -83,7 +83,7 @@ const RULES: &[(&str, &str)] = &[
     (
         "commands::ensemble",
         "wire config disk survey commands::terminal client commands::connect commands::http commands::tools \
-         commands::output_file",
+         commands::output_file os policy::guard",
     ),
     (
         "commands::command_line",

@@ -12,7 +12,8 @@ use crate::security::tls::Dialler;
 use crate::survey::Report;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// Enough for the listing of half a million sessions.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// The base URL of an admin server's commands.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -226,6 +226,8 @@ pub struct Entry {
     pub field: &'static str,
     pub(super) set: fn(&mut Config, Value) -> Result<(), String>,
     pub(super) text: fn(&Config) -> String,
+    /// Gives the first configuration the value of the second.
+    pub(super) copy: fn(&mut Config, &Config),
 }
 
 impl Entry {
@@ -258,6 +260,14 @@ pub(super) fn store<T: Field>(config: &mut Config, key: &Key, value: Value) -> R
     T::from_value(value)?;
     config.more.system.insert(name.into_owned(), Secret::new(text));
     Ok(())
+}
+
+/// Gives `config` the system property that `from` has or lacks.
+pub(super) fn copy_property(config: &mut Config, from: &Config, name: &str) {
+    match from.more.system.get(name) {
+        Some(value) => config.more.system.insert(name.to_owned(), value.clone()),
+        None => config.more.system.remove(name),
+    };
 }
 
 /// A family of keys with a common prefix and a suffix that the operator chooses, such as `server.N`.
@@ -333,6 +343,7 @@ macro_rules! config_keys {
                         Ok(())
                     },
                     text: |config| super::value::Field::text(&config.$field),
+                copy: |config, from| config.$field.clone_from(&from.$field),
                 },
             )* $($(
                 super::keys::Entry {
@@ -341,6 +352,9 @@ macro_rules! config_keys {
                     field: stringify!($method),
                     set: |config, value| super::keys::store::<$method_type>(config, &$method_key, value),
                     text: |config| super::value::Field::text(&config.$method()),
+                copy: |config, from| {
+                    super::keys::copy_property(config, from, &$method_key.system_property().unwrap_or_default())
+                },
                 },
             )*)?)*
         ];

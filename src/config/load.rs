@@ -94,10 +94,10 @@ autopurge.purgeInterval=1
 ";
 
 /// The end of the warning about an invalid value that is replaced by the default.
-const DEFAULT_IS_USED: &str = "; the default is used";
+pub(super) const DEFAULT_IS_USED: &str = "; the default is used";
 
 /// Where the exact `autopurge.purgeInterval` is kept if it has a unit. Its field holds whole hours.
-const PURGE_INTERVAL_MS: &str = "zookeeper.autopurge.purgeIntervalInMs";
+pub(super) const PURGE_INTERVAL_MS: &str = "zookeeper.autopurge.purgeIntervalInMs";
 const HOUR_MS: u64 = 3_600_000;
 
 const USAGE: &str = "give a configuration file, or: port dataDir [tickTime] [maxClientCnxns]";

@@ -31,10 +31,12 @@ fn row(cells: [String; 4]) -> String {
 }
 
 fn name(key: &Key) -> String {
-    match key.source {
-        Source::ZooCfg => format!("`{}`", key.name),
-        Source::Property | Source::Both => format!("`{}` (P)", key.name),
-        Source::SystemOnly => format!("`-D{}`", key.name),
+    match (key.source, key.is_reloadable()) {
+        (Source::ZooCfg, false) => format!("`{}`", key.name),
+        (Source::ZooCfg, true) => format!("`{}` (R)", key.name),
+        (Source::Property | Source::Both, false) => format!("`{}` (P)", key.name),
+        (Source::Property | Source::Both, true) => format!("`{}` (P,R)", key.name),
+        (Source::SystemOnly, _) => format!("`-D{}`", key.name),
     }
 }
 

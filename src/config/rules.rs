@@ -15,6 +15,7 @@ use super::servers::{ClientAddress, Ensemble};
 use super::table::{Config, name};
 use super::text::normalize;
 use super::value::{PeerType, exit_unresolved, resolve, shown, whole_number};
+use crate::policy::guard::ClientPattern;
 use crate::wire::proto::path;
 
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
@@ -142,6 +143,7 @@ impl Config {
         self.check_directories_and_ports()?;
         self.derive_times()?;
         self.check_rates()?;
+        ClientPattern::parse_list(&self.blocked_clients()).map_err(|why| self.key_error(name::blocked_clients, why))?;
         self.more.my_id = match read_my_id(&self.data_dir) {
             // Debian's package installs a myid with placeholder text, which standalone servers before 3.5 never read.
             Err(error) if self.more.ensemble.members.is_empty() => {

@@ -1,9 +1,10 @@
 //! The settings of a member, derived from the configuration file.
 
+use super::{Member, Now};
 use crate::config::{ANY_CONFIG_FILE, Config};
 use crate::consensus::election::Pauses;
 use crate::consensus::zab::Times;
-use crate::policy::throttle::{ConnectionThrottleSettings, SessionWeights};
+use crate::policy::throttle::{ConnectionThrottle, ConnectionThrottleSettings, SessionWeights};
 use crate::state::engine::ReaperRules;
 use crate::telemetry::metrics::Provider;
 
@@ -191,6 +192,19 @@ impl Settings {
             throttle: connection_throttle(config),
             provider,
             config_file: ANY_CONFIG_FILE.into(),
+        }
+    }
+}
+
+impl Member {
+    /// Takes the keys that a reload can change. They apply to later requests only, so this has no outputs.
+    pub fn reload(&mut self, config: &Config, now: Now) {
+        self.engine.set_enforce_quota(config.enforce_quota);
+
+        let throttle = connection_throttle(config);
+        if throttle != self.settings.throttle {
+            self.settings.throttle = throttle;
+            self.throttle = ConnectionThrottle::new(throttle, now.ms());
         }
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod http_client;
 pub(crate) mod log_limit;
 pub mod memory;
 pub(crate) mod platform;
+pub(crate) mod reload_socket;
 pub(crate) mod resolver;
 pub mod signals;
 pub mod systemd;

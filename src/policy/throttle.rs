@@ -3,6 +3,7 @@
 //! The caller supplies the time, random numbers and counters. Must not depend on sockets, queues or `config`.
 
 use crate::wire::proto::OpCode;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Milliseconds of a monotonic clock.
@@ -270,7 +271,7 @@ pub struct LargeRequests {
     threshold: Option<usize>,
     bytes_max: usize,
     /// A sum that all reactors share. It orders no other memory.
-    bytes: AtomicUsize,
+    bytes: Arc<AtomicUsize>,
 }
 
 /// The bytes that one request counts against the limit. They must be released when the request finishes.
@@ -299,8 +300,13 @@ impl LargeRequests {
         LargeRequests {
             threshold: usize::try_from(threshold).ok().filter(|threshold| *threshold > 0),
             bytes_max: bytes_max as usize,
-            bytes: AtomicUsize::new(0),
+            bytes: Arc::default(),
         }
+    }
+
+    /// Other limits for the same requests in process.
+    pub(crate) fn with_limits_of(&self, other: &Self) -> Self {
+        LargeRequests { bytes: self.bytes.clone(), ..*other }
     }
 
     fn is_large(&self, length: usize) -> bool {

@@ -42,6 +42,10 @@ reasons! {
     Restore = "restore", INFO, "the admin command restore replaces the data";
     Shed = "shed", INFO, "the admin command shed_connections has chosen it";
 
+    Disconnected = "disconnected", INFO, "an operator has disconnected the session";
+    ExpiredByOperator = "expired_by_operator", INFO, "an operator expires the session";
+    Rebalanced = "rebalanced", INFO, "oxkeeper rebalance moves the session to another member";
+    Blocked = "blocked", INFO, "its address or identity is blocked";
     TlsFailed = "tls_failed", INFO, "the TLS handshake failed";
     AuthFailed = "auth_failed", INFO, "authentication failed, or is required";
     BadRequest = "bad_request", INFO, "a packet is malformed, or exceeds the maximum length";

@@ -81,7 +81,9 @@ impl Reactor {
                     self.disconnect(number, CloseReason::ReadOnly, turn);
                 }
                 Item::SessionOpened { number, session, timeout_ms, touch, behind } => {
-                    if self.session_opened(number, session, timeout_ms, touch, behind, now_ms) {
+                    if let Some(reason) = self.exclusions.bars(session, now_ms) {
+                        self.disconnect(number, reason, turn);
+                    } else if self.session_opened(number, session, timeout_ms, touch, behind, now_ms) {
                         turn.flush.push(number);
                         self.unblocked.push((number, false));
                     }

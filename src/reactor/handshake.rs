@@ -57,6 +57,10 @@ impl Handshake {
 
 impl Reactor {
     pub(super) fn connect(&mut self, tree: &Tree, number: Number, frame: &[u8], now_ms: i64, turn: &mut Turn) {
+        if self.is_blocked(number) {
+            return self.disconnect(number, CloseReason::Blocked, turn);
+        }
+
         let Some(connection) = self.connections.get_mut(number) else { return };
         let stock_frame;
         (connection.framing, stock_frame) = match self.keeper.as_ref().map_or(Ok(None), |_| Framing::negotiate(frame)) {
@@ -134,6 +138,9 @@ impl Reactor {
         now_ms: i64,
     ) -> bool {
         let Some(connection) = self.connections.get_mut(number) else { return false };
+        if matches!(connection.close, Some((CloseReason::Blocked, _))) {
+            return false;
+        }
         connection.handshake.timeout_ms = timeout_ms;
         touch.client.set_address(connection.remote);
         connection.state = State::Open { session, touch };

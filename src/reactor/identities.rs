@@ -3,10 +3,10 @@
 
 use super::client_log::Topic;
 use super::read::{begin_reply, end_reply};
-use super::{CloseReason, Number, Reactor, Turn};
+use super::{CloseReason, Connection, Number, Reactor, Settings, Turn};
 use crate::policy::guard::Rate;
 use crate::security::auth::sasl::Step;
-use crate::security::auth::{AuthOutcome, key};
+use crate::security::auth::{AuthOutcome, Policy, key};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::jute::{Decode, Encode, Reader};
@@ -37,17 +37,32 @@ impl Principal {
     pub(super) fn rate(&self) -> Option<&Arc<Rate>> {
         self.rate.as_ref()
     }
+
+    pub(super) fn find_rate(&mut self, settings: &Settings) {
+        self.rate = settings.rates.as_ref().and_then(|rates| {
+            let address = self.ids.iter().find(|id| id.scheme == "ip")?;
+            rates.of(&format!("ip:{}", address.id), &public_names(&settings.policy, &self.ids))
+        });
+    }
+}
+
+fn public_names(policy: &Policy, ids: &[Id]) -> Vec<String> {
+    ids.iter().filter(|id| id.scheme != "ip").map(|id| policy.public_name(id)).collect()
+}
+
+impl Connection {
+    /// The identities that the client has authenticated, without secrets.
+    pub(crate) fn public_names(&self, policy: &Policy) -> Vec<String> {
+        public_names(policy, self.identities())
+    }
 }
 
 impl Reactor {
     pub(super) fn principal_of(&self, ids: Arc<[Id]>) -> Principal {
-        let authenticated = ids.iter().filter(|id| id.scheme != "ip");
-        let names: Vec<String> = authenticated.map(|id| self.settings.policy.public_name(id)).collect();
-        let rate = self.settings.rates.as_ref().and_then(|rates| {
-            let address = ids.iter().find(|id| id.scheme == "ip")?;
-            rates.of(&format!("ip:{}", address.id), &names)
-        });
-        Principal { ids, name: self.talkers.label(&names), rate }
+        let name = self.talkers.label(&public_names(&self.settings.policy, &ids));
+        let mut principal = Principal { ids, name, rate: None };
+        principal.find_rate(&self.settings);
+        principal
     }
 
     fn add_identities(&mut self, number: Number, new: Vec<Id>) {
@@ -98,6 +113,10 @@ impl Reactor {
                 let new: Vec<_> = ids.into_iter().filter(|id| !connection.principal.ids().contains(id)).collect();
                 if !new.is_empty() {
                     self.add_identities(number, new);
+                }
+                // After a mere close, the client would keep its session and its locks by reconnecting.
+                if self.is_blocked(number) {
+                    return self.close_with_error(number, (xid, 0, ErrorCode::AUTH_FAILED), CloseReason::Blocked, turn);
                 }
                 let Some(connection) = self.connections.get_mut(number) else { return };
                 connection.output.reply(xid, 0, ErrorCode::OK);
@@ -150,6 +169,10 @@ impl Reactor {
                 let ids = self.settings.policy.sasl_ids(&user);
                 let new: Vec<_> = ids.into_iter().filter(|id| !connection.principal.ids().contains(id)).collect();
                 self.add_identities(number, new);
+                if self.is_blocked(number) {
+                    self.put_token(number, xid, ErrorCode::AUTH_FAILED, None);
+                    return self.flush_and_close(number, CloseReason::Blocked, turn);
+                }
                 self.send_token(number, xid, last.as_deref(), turn);
             }
             Err(why) => {

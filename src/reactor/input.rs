@@ -305,8 +305,8 @@ impl Reactor {
                 // Apache ZooKeeper counts a sent packet for every 2 KB of the response. Here it counts as one.
                 self.stats.received += 1;
                 self.stats.sent += 1;
-                // `srvr+` is Oxkeeper's extension of `srvr`, which asks for the member's status report.
-                let argument = if head == b"srvr" && body.starts_with(b"+") { 1 } else { argument };
+                // Oxkeeper extends `srvr`: `srvr+` asks for the status report, and `srvr?` for trial handshakes.
+                let argument = if head == b"srvr" && matches!(body.first(), Some(b'+' | b'?')) { 1 } else { argument };
                 turn.words.push((number, *head, body[..argument].to_vec()));
                 return bytes.len();
             }

@@ -427,6 +427,13 @@ impl Reactor {
         self.limits = Limits::new(reactors, memory.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX));
     }
 
+    /// Follows a raised memory budget. A lower one waits for the next start, because it could close connections.
+    pub(crate) fn raise_memory(&mut self, memory: Option<u64>) {
+        let memory = memory.into_iter().chain(self.settings.budget.memory()).min();
+        self.limits.memory =
+            self.limits.memory.max(memory.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX));
+    }
+
     /// Whether another iteration is due without any input: a pool has space for a waiting connection, watches are left
     /// to remove, or events are left to send.
     pub(crate) fn needs_step(&self) -> bool {

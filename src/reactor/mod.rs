@@ -21,6 +21,7 @@ mod closing;
 mod connection;
 mod deliveries;
 mod events;
+mod exclusions;
 mod growth;
 mod handshake;
 mod identities;
@@ -43,6 +44,7 @@ mod pool;
 mod queue;
 mod read;
 mod receipts;
+mod reload;
 mod reply;
 mod requests;
 mod send_queue;
@@ -70,10 +72,12 @@ pub use watches::{Number, WatchKind, WatcherType, Watches};
 
 pub(crate) use catch_up::CatchUps;
 pub(crate) use close_reason::CloseReason;
+pub(crate) use exclusions::Bar;
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, WRITE_WORK_MAX};
 pub(crate) use linearizable::Linearizable;
 pub(crate) use read::MultiReadLimits;
+pub(crate) use reload::LiveSettings;
 pub(crate) use watched_paths::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::ITERATION_WORK;
 
@@ -185,6 +189,7 @@ pub struct Reactor {
     listings: Listings,
     limits: Limits,
     pacer: pacing::Pacer,
+    pub(crate) exclusions: exclusions::Exclusions,
     work: WorkMeter,
     send_queue: SendQueue,
     withheld: Withheld,
@@ -237,6 +242,7 @@ impl Reactor {
             listings: Listings::default(),
             limits: Limits::new(1, usize::MAX),
             pacer: pacing::Pacer::default(),
+            exclusions: Default::default(),
             work: WorkMeter::default(),
             send_queue: SendQueue::default(),
             withheld: Withheld::default(),

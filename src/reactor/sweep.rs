@@ -57,6 +57,8 @@ impl Reactor {
     /// Checks all connections. It may answer pings, so it follows [`Reactor::run`], which has applied any pause or close
     /// (F1). `other_watches` is the memory for the watches of the other reactors.
     pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
+        self.enforce_exclusions(now_ms, turn);
+
         let is_paused = self.mode.is_paused();
         let mut delayed = Vec::new();
         let mut stalled = Vec::new();

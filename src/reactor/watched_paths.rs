@@ -71,6 +71,10 @@ impl WatchedPaths {
         true
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.unsplit.iter().chain(self.shards.iter().flatten()).map(|(_, path)| &**path)
+    }
+
     pub(super) fn into_paths(self) -> IntoPaths {
         std::iter::once(self.unsplit).chain(self.shards).flatten()
     }

@@ -414,6 +414,11 @@ impl Watches {
         self.by_connection.iter().map(|(number, owned)| (*number, owned.paths.len()))
     }
 
+    /// The paths on which a connection has a watch of any kind, in no order.
+    pub(crate) fn paths_of(&self, number: Number) -> impl Iterator<Item = &str> {
+        self.by_connection.get(&number).into_iter().flat_map(|owned| owned.paths.iter())
+    }
+
     /// The connections that `wchs` counts and `wchc` lists: also those whose data watches have all fired.
     pub fn data_connections(&self) -> impl Iterator<Item = Number> {
         self.data_paths.keys().copied()

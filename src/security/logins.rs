@@ -2,6 +2,7 @@
 
 use super::kerberos::service::{self as kerberos, Tickets};
 use crate::config::{Config, LoginModule};
+use crate::security::auth::Policy;
 use crate::security::auth::sasl::{Logins, Mechanism};
 use crate::security::jaas::{self, USER};
 use crate::security::kerberos::protocol::Surroundings;
@@ -113,6 +114,14 @@ pub fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, LoginError> {
     }
     tracing::info!(users = users.len(), "SASL DIGEST-MD5 authentication is enabled");
     Ok(Some(Arc::new(Logins::new(Mechanism::Passwords { users, seed: rand::random() }, tolerant))))
+}
+
+/// A policy with the super user of a reloaded configuration.
+pub(crate) fn with_super_digest(policy: &Policy, config: &Config) -> Arc<Policy> {
+    Arc::new(Policy {
+        super_digest: config.super_digest.as_ref().map(|digest| digest.expose().to_owned()),
+        ..policy.clone()
+    })
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The server: threads, sockets and files around the pure member core and the reactors. `src/ARCHITECTURE.md` follows a
 //! request through them. Must not make protocol decisions, nor depend on the simulator or the commands.
 //!
-//! Each submodule depends only on those before it: `net`, `tls`, `disk_threads`, `peers`, `driver`, `admin`, `clients`.
+//! Each submodule depends only on those before it: `live`, `net`, `tls`, `disk_threads`, `peers`, `driver`, `admin`, `clients`.
 //! `start` connects them.
 
 mod admin;
@@ -10,6 +10,7 @@ mod disk_threads;
 mod driver;
 mod dry_run;
 mod full_disk;
+mod live;
 mod net;
 mod pause_monitor;
 mod peers;
@@ -28,17 +29,20 @@ pub(crate) use disk_threads::restart::forbid_restart;
 pub use disk_threads::restart::start_over;
 pub(crate) use dry_run::{DataSummary, describe_choice, describe_dispute, dry_run_recovery, dry_run_settings};
 pub use full_disk::wait_for_space;
+pub(crate) use tls::certificate_obstacles;
 
-use crate::config::Config;
+use crate::config::{Config, ConfigFile, SystemProperties};
 use crate::disk::{Dirs, FolderLock, StoreError, owner};
 use crate::os::clock::Clock;
 use crate::os::locked;
 use crate::telemetry::audit::{Operation, Result as AuditResult};
+use crate::telemetry::logging::CALLERS;
 use crate::telemetry::metrics::Provider;
 use admin::http::AdminServer;
 use disk_threads::audit_log::AuditLog;
 use disk_threads::lost_files::Rescue;
 use driver::Driver;
+use serde_json::json;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -150,6 +154,22 @@ impl Server {
             audit.flush();
         }
         server
+    }
+
+    /// Lets `oxkeeper reload` read the files again. `config` is the configuration of the start, and `system` has the
+    /// properties with which it was loaded. `oxkeeper reload --pid` reaches the first such server of a process.
+    pub fn enable_reload(&self, config: &Config, system: &SystemProperties) {
+        let live = self.driver.live.clone();
+        live.enable(ConfigFile::new(config, system));
+
+        let reload = move |user, is_forced: bool| {
+            let (caller, arguments) = (format!("uid:{user}"), is_forced.then_some("force=true"));
+            tracing::info!(target: CALLERS, command = "reload", arguments, caller, "running an admin command");
+            live.reload(is_forced).map_or_else(|why| json!({ "error": why }), |report| json!(report)).to_string()
+        };
+        if let Err(error) = crate::os::reload_socket::serve(reload) {
+            tracing::info!(%error, "oxkeeper reload reaches this server only through the admin port");
+        }
     }
 
     /// The address of the admin server, if there is one.

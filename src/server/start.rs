@@ -70,12 +70,12 @@ pub(super) fn start(config: &Config, clock: Clock, audit: Option<Arc<AuditLog>>)
     let timer_thread = driver.start(log.clone(), snapshotter.clone(), disk_metrics.clone(), client_ports)?;
     ports.serve(config, settings, &driver, &runner, moves)?;
     let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
-    disk_threads::autopurge::start(config, snapshotter.clone(), budget)?;
+    disk_threads::autopurge::start(snapshotter.clone(), budget)?;
     rescue.start()?;
     let closing = snapshotter.clone();
     let is_closed = move || closing.is_closed();
     super::pause_monitor::start(config, disk_metrics.clone(), is_closed.clone())?;
-    memory_watch::start(monitor.memory_budget, is_closed)?;
+    memory_watch::start(driver.budget.clone(), is_closed)?;
     inform_watchdog(driver.clone())?;
     disk_threads::scrubber::start(driver.clone(), log, snapshotter.clone(), disk_metrics.clone())?;
     if let Some(admin) = &admin {

@@ -3,6 +3,7 @@
 use super::findings::Cause;
 use super::status::{MemberStatus, Status, failures_tolerated};
 use crate::config::Ensemble;
+use crate::wire::printable::escape;
 
 /// Sets of voters that are tried. The search is exponential, and its input comes from the network.
 const ATTEMPTS_MAX: usize = 4096;
@@ -18,10 +19,7 @@ impl Status {
             return Err("the other healthy voters are no quorum".into());
         }
         match broken_link(&others).filter(|_| !has_connected_quorum(&self.ensemble, others)) {
-            Some([one, other]) => Err(format!(
-                "the other voters could not elect a leader, because server.{one} does not reach server.{other} on the \
-                 election port"
-            )),
+            Some((_, why)) => Err(format!("the other voters could not elect a leader, because {why}")),
             None => Ok(()),
         }
     }
@@ -31,12 +29,20 @@ fn is_quorum(ensemble: &Ensemble, voters: &[&MemberStatus]) -> bool {
     failures_tolerated(ensemble, |id| voters.iter().any(|voter| voter.id == id)).is_some()
 }
 
-/// Two of these voters whose election link one of them reports as broken.
-fn broken_link(voters: &[&MemberStatus]) -> Option<[i64; 2]> {
-    voters.iter().find_map(|one| {
-        let peers = one.report.as_ref()?.findings.election_peers.as_ref()?;
-        let other = voters.iter().find(|other| other.id != one.id && !peers.contains(&other.id))?;
-        Some([one.id, other.id])
+/// Two of these voters whose link is broken, or could not be opened again, and the explanation.
+fn broken_link(voters: &[&MemberStatus]) -> Option<([i64; 2], String)> {
+    let mut pairs = voters.iter().flat_map(|one| voters.iter().map(move |other| (one, other.id)));
+    pairs.find_map(|(one, other)| {
+        let (id, report) = (one.id, one.report.as_ref().filter(|_| one.id != other)?);
+        if let Some((_, why)) = report.failed_handshakes.iter().flatten().find(|(peer, _)| *peer == other) {
+            return Some((
+                [id, other],
+                format!("a new TLS connection from server.{id} to server.{other} fails: {}", escape(why)),
+            ));
+        }
+
+        let is_cut = !report.findings.election_peers.as_ref()?.contains(&other);
+        is_cut.then(|| ([id, other], format!("server.{id} does not reach server.{other} on the election port")))
     })
 }
 
@@ -45,7 +51,7 @@ fn has_connected_quorum(ensemble: &Ensemble, voters: Vec<&MemberStatus>) -> bool
     let mut candidates = vec![voters];
     for _ in 0..ATTEMPTS_MAX {
         let Some(voters) = candidates.pop() else { break };
-        let Some(ends) = broken_link(&voters) else { return true };
+        let Some((ends, _)) = broken_link(&voters) else { return true };
         let smaller = ends.map(|end| Vec::from_iter(voters.iter().copied().filter(|voter| voter.id != end)));
         candidates.extend(smaller.into_iter().filter(|voters| is_quorum(ensemble, voters)));
     }

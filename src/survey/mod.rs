@@ -11,6 +11,7 @@ mod observer;
 mod peers;
 mod probe;
 mod report;
+mod sessions;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -20,5 +21,8 @@ pub(crate) use findings::{Cause, FINDINGS_FIELD, Findings};
 pub(crate) use observer::ObserverProgress;
 pub(crate) use peers::{Peer, PeerView};
 pub(crate) use probe::{NOT_SERVING, Prober, RESPONSE_TIMEOUT, fields};
-pub(crate) use report::{AdminEndpoint, BRIEF_FIELD, DiskSpace, REPORT_REQUEST, Report, Resources, Role};
+pub(crate) use report::{
+    AdminEndpoint, BRIEF_FIELD, DiskSpace, REPORT_REQUEST, Report, Resources, Role, TRIAL_REQUEST,
+};
+pub(crate) use sessions::{Session, SessionListing, session_id};
 pub(crate) use status::{Health, MemberStatus, Status, failures_tolerated};

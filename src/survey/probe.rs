@@ -5,7 +5,8 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use super::findings::FINDINGS_FIELD;
-use super::report::{BRIEF_FIELD, REPORT_REQUEST, Report, Role};
+use super::report::{BRIEF_FIELD, REPORT_REQUEST, Report, Role, TRIAL_REQUEST};
+use super::status::Status;
 use crate::security::tls::Dialler;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -13,6 +14,9 @@ pub(crate) const NOT_SERVING: &str = "This ZooKeeper instance is not currently s
 
 /// How long a member may take to respond, unless the operator says otherwise.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(600);
+
+/// How much longer a member may take for trial handshakes with members that hang.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub(crate) struct Prober {
@@ -48,6 +52,27 @@ impl Prober {
             report.digests = fields(&ask(b"hash")).filter_map(sample).collect();
         }
         Ok(report)
+    }
+
+    /// Has the voters try new TLS connections with the certificates that they have loaded, for [`Status::can_stop`].
+    pub(crate) fn try_handshakes(&self, status: &mut Status) {
+        for member in status.members.iter_mut().filter(|member| member.voter) {
+            if let Some(address) = &member.address
+                && let Some(report) = member.report.as_mut().filter(|report| report.has_quorum_tls)
+            {
+                let response = self.ask(address, TRIAL_REQUEST, Instant::now() + self.timeout + TRIAL_TIMEOUT);
+                report.failed_handshakes = response.ok().and_then(|json| serde_json::from_str(&json).ok());
+            }
+        }
+
+        // One end of a connection can try both certificates.
+        let reports =
+            || status.members.iter().filter(|one| one.voter).filter_map(|one| Some((one.id, one.report.as_ref()?)));
+        let untried =
+            Vec::from_iter(reports().filter(|(_, report)| report.failed_handshakes.is_none()).map(|(id, _)| id));
+        if untried.len() > 1 && reports().any(|(_, report)| report.has_quorum_tls) {
+            status.warnings.push(format!("new TLS connections between the members {untried:?} could not be tried"));
+        }
     }
 
     fn ask(&self, server: &str, request: &[u8], deadline: Instant) -> io::Result<String> {

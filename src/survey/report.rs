@@ -13,6 +13,8 @@ use crate::config::Ensemble;
 /// Oxkeeper responds with a [`Report`]. Apache ZooKeeper ignores the last byte, as it does a line end, and runs `srvr`.
 /// A new four-letter word would put a warning into its log each time.
 pub(crate) const REPORT_REQUEST: &[u8; 5] = b"srvr+";
+/// Oxkeeper tries a TLS handshake with each other member, and responds with [`Report::failed_handshakes`].
+pub(crate) const TRIAL_REQUEST: &[u8; 5] = b"srvr?";
 /// Where clients must authenticate, the response is the text of `srvr`, with a part of the report in this field.
 pub(crate) const BRIEF_FIELD: &str = "Oxkeeper";
 
@@ -51,6 +53,17 @@ pub(crate) struct Report {
     pub resources: Option<Resources>,
     /// The numbers of transactions with a matching digest and with another one, since the tree was loaded.
     pub digest_counts: Option<[u64; 2]>,
+    /// The keys of the budgets because of which it rejects writes.
+    pub budgets_reached: Vec<String>,
+    /// Sentences without their subject, about other limits and about certificates.
+    pub warnings: Vec<String>,
+    /// For example a leader with `leaderServes=no`.
+    pub refuses_clients: bool,
+    /// The members use TLS, and this one answers a [`TRIAL_REQUEST`].
+    pub has_quorum_tls: bool,
+    /// The members with which a new TLS connection fails, and why. `None` unless the server was asked, and has answered.
+    #[serde(skip)]
+    pub failed_handshakes: Option<Vec<(i64, String)>>,
     /// Why the server itself could not be asked, if this report is derived from a [`PeerView`].
     #[serde(skip)]
     pub unreachable: Option<String>,

@@ -9,6 +9,7 @@ use super::findings::Cause;
 use super::observer::ObserverProgress;
 use super::report::{DiskSpace, Report, Role};
 use crate::config::{Ensemble, PeerType};
+use crate::wire::printable::escape;
 use crate::wire::proto::Zxid;
 
 /// A member that lags the leader by more transactions than this is not healthy. The members are not queried at the same
@@ -16,6 +17,8 @@ use crate::wire::proto::Zxid;
 const LAG_MAX: u64 = 10_000;
 /// Less free disk space than this is a warning.
 const FREE_PERCENT_MIN: u64 = 10;
+/// A smaller difference between the voters' numbers of clients is not worth a warning.
+const SPREAD_MIN: u64 = 30;
 /// The state of a member that could not be asked, and that may be running.
 const UNKNOWN: &str = "unknown";
 
@@ -48,7 +51,7 @@ impl Observation {
 pub(crate) enum Health {
     /// There is one leader, and every member is synced with it.
     Healthy,
-    /// There is a quorum, but a member is down, is sick, lags or has other data.
+    /// There is a quorum, but a member is down, is sick, lags, has other data or has reached a budget.
     Degraded,
     /// There is no quorum.
     Unavailable,
@@ -107,11 +110,11 @@ impl Status {
     pub(super) fn standalone(address: String, report: Report) -> Status {
         let member = MemberStatus { address: Some(address), voter: true, healthy: true, ..MemberStatus::from(report) };
         Status {
-            health: Health::Healthy,
+            health: if member.is_over_budget() { Health::Degraded } else { Health::Healthy },
             summary: "a standalone server, without redundancy".into(),
             leader: None,
             failures_tolerated: Some(0),
-            warnings: disk_warning(&member).into_iter().chain(memory_warning(&member)).collect(),
+            warnings: own_warnings(&member),
             observers: Vec::new(),
             members: vec![member],
             ensemble: Ensemble::default(),
@@ -145,10 +148,12 @@ impl Status {
         let health = match failures_tolerated {
             None if is_open => Health::Unknown,
             None => Health::Unavailable,
+            _ if members.iter().any(MemberStatus::is_over_budget) => Health::Degraded,
             _ if members.iter().all(|member| member.healthy && member.digest_matches != Some(false)) => Health::Healthy,
             _ => Health::Degraded,
         };
-        let warnings = members.iter().flat_map(|member| warnings(member, &ensemble)).collect();
+        let warnings =
+            members.iter().flat_map(|member| warnings(member, &ensemble)).chain(spread_warning(&members)).collect();
         let leader = leader.map(|(id, _)| id);
         let unknown = members.iter().filter(|one| one.state == UNKNOWN).map(|one| format!("server.{}", one.id));
         let summary = match health {
@@ -179,6 +184,15 @@ impl MemberStatus {
     /// The client address and the report of a member that has responded itself.
     pub(crate) fn response(&self) -> Option<(&String, &Report)> {
         self.address.as_ref().zip(self.report.as_ref().filter(|report| report.unreachable.is_none()))
+    }
+
+    /// Whether clients may be sent to this member.
+    pub(crate) fn takes_clients(&self) -> bool {
+        self.healthy && self.response().is_some_and(|(_, report)| !report.refuses_clients)
+    }
+
+    fn is_over_budget(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| !report.budgets_reached.is_empty())
     }
 
     /// Adds the health problems that any member has reported about this one.
@@ -310,11 +324,27 @@ fn warnings(member: &MemberStatus, ensemble: &Ensemble) -> Vec<String> {
         (report.is_reconfiguring, "knows a reconfiguration that is not committed yet"),
     ];
     let found = cases.into_iter().filter(|(applies, _)| *applies);
-    found
-        .map(|(_, what)| format!("server.{} {what}", member.id))
-        .chain(disk_warning(member))
-        .chain(memory_warning(member))
-        .collect()
+    found.map(|(_, what)| format!("server.{} {what}", member.id)).chain(own_warnings(member)).collect()
+}
+
+/// The warnings that do not depend on other members.
+fn own_warnings(member: &MemberStatus) -> Vec<String> {
+    let Some(report) = &member.report else { return Vec::new() };
+    let budgets = report
+        .budgets_reached
+        .iter()
+        .map(|key| format!("rejects writes that add data: it has reached the budget {key}"));
+    let reported = budgets.chain(report.warnings.clone()).map(|what| format!("server.{} {}", member.id, escape(&what)));
+    disk_warning(member).into_iter().chain(memory_warning(member)).chain(reported).collect()
+}
+
+/// Observers do not count, because they often have clients of their own.
+fn spread_warning(members: &[MemberStatus]) -> Option<String> {
+    let counts =
+        Vec::from_iter(members.iter().filter(|one| one.voter && one.takes_clients()).filter_map(|one| one.clients));
+    let (least, most) = (counts.iter().min()?, counts.iter().max()?);
+    (most - least >= SPREAD_MIN && most / 3 > *least)
+        .then(|| format!("the clients are spread unevenly, from {least} to {most} for a voter; see oxkeeper rebalance"))
 }
 
 fn memory_warning(member: &MemberStatus) -> Option<String> {

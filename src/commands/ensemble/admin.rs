@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::{Common, Failure, Outcome, Target, Waiter, invalid, refused, table};
 use crate::commands::http::{AdminUrl, Request};
-use crate::survey::Status;
+use crate::survey::{MemberStatus, Status};
 use crate::wire::printable;
 
 /// Longer than the server waits for the next leader.
@@ -82,13 +83,7 @@ pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome,
             };
             urls.collect::<Result<_, _>>().map_err(advice)?
         }
-        None => {
-            let url = |server: &String| {
-                let seed = target.prober.pin(server).map_err(|error| invalid(format!("{server}: {error}")))?;
-                AdminUrl::of(&seed.address, &seed.report, target.prober.tls.is_some()).map_err(refused)
-            };
-            target.connector.servers.iter().map(url).collect::<Result<_, _>>()?
-        }
+        None => named_urls(target)?,
     };
     let run_on_all = |method, command: &str| -> Result<Vec<Value>, Failure> {
         urls.iter()
@@ -98,8 +93,7 @@ pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome,
     // The GET verifies that every server accepts the command before any server is changed.
     let mut servers = run_on_all("GET", "log_level")?;
     if let Some(filter) = &args.filter {
-        let encoded: String = filter.bytes().map(|byte| format!("%{byte:02x}")).collect();
-        servers = run_on_all("POST", &format!("log_level?filter={encoded}"))?;
+        servers = run_on_all("POST", &format!("log_level?filter={}", encoded(filter)))?;
     }
     let row =
         |server: &Value| ["admin", "filter"].map(|name| server[name].as_str().unwrap_or_default().into()).to_vec();
@@ -108,6 +102,32 @@ pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome,
         text: table(&servers.iter().map(row).collect::<Vec<_>>()),
         json: json!({ "servers": servers }),
     })
+}
+
+/// The value of a parameter in a URL. The server logs it in this form.
+pub(super) fn encoded(value: &str) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'/').remove(b':').remove(b'-').remove(b'_');
+    utf8_percent_encode(value, ESCAPED).to_string()
+}
+
+/// The admin servers of the servers that `--server` names.
+pub(super) fn named_urls(target: &Target) -> Result<Vec<AdminUrl>, Failure> {
+    let url = |server: &String| {
+        let seed = target.prober.pin(server).map_err(|error| invalid(format!("{server}: {error}")))?;
+        AdminUrl::of(&seed.address, &seed.report, target.prober.tls.is_some()).map_err(refused)
+    };
+    target.connector.servers.iter().map(url).collect()
+}
+
+/// The admin server of a member, or why it lacks the commands for an incident.
+pub(super) fn control_url(member: &MemberStatus, target: &Target) -> Result<AdminUrl, String> {
+    match member.response() {
+        None => Err("it does not respond".into()),
+        Some((_, report)) if report.implementation == "zookeeper" => {
+            Err("it is Apache ZooKeeper, or has statusReport.enabled=false".into())
+        }
+        Some((address, report)) => AdminUrl::of(address, report, target.prober.tls.is_some()),
+    }
 }
 
 fn member_url(status: &Status, id: i64, target: &Target) -> Result<AdminUrl, String> {
@@ -120,7 +140,7 @@ fn member_url(status: &Status, id: i64, target: &Target) -> Result<AdminUrl, Str
 }
 
 /// Runs an admin command, and returns its fields.
-fn send(target: &Target, url: &AdminUrl, method: &str, command: &str) -> Result<Value, Failure> {
+pub(super) fn send(target: &Target, url: &AdminUrl, method: &str, command: &str) -> Result<Value, Failure> {
     let auth = target.connector.auth.as_ref();
     // The caller's address is an identity too, and suffices while the root's ACL is open.
     let authorization = auth.map_or("ip".into(), |(scheme, credentials)| format!("{scheme} {credentials}"));
@@ -131,6 +151,9 @@ fn send(target: &Target, url: &AdminUrl, method: &str, command: &str) -> Result<
     let fields: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     let hint = match response.status {
         200 if fields.is_object() && fields["error"].is_null() => return Ok(fields),
+        200 if fields["error"].as_str().is_some_and(|why| why.starts_with("Unknown command")) => {
+            "; it needs a later version of Oxkeeper"
+        }
         401 | 403 => "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on /",
         _ => "",
     };

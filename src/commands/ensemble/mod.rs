@@ -1,10 +1,16 @@
-//! The commands that operate a running ensemble: `status`, `move-leader`, `member` and `log-level`. They act as a
-//! client does, on the client port and the admin port. Must not depend on the server's modules.
+//! The commands that operate a running ensemble: `status`, `move-leader`, `member`, `log-level`, `reload`, `session`
+//! and `rebalance`. They act as a client does, on the client port and the admin port.
+//! Must not depend on the server's modules.
 
 mod admin;
+mod census;
 mod member;
 mod plan;
 mod prepare;
+mod rebalance;
+mod reload;
+mod session;
+mod spread;
 mod status;
 
 use std::io::Write;
@@ -49,6 +55,22 @@ pub(crate) enum Command {
     ///
     /// Exit code 0: done, 1: refused or failed, 2: invalid arguments or no response.
     LogLevel(admin::LogLevel),
+    /// Apply changed limits, passwords and certificates to running servers
+    ///
+    /// Each server reads its own zoo.cfg, JAAS file and stores again. If one of its files is invalid, it changes nothing.
+    ///
+    /// Exit code 0: done, 1: a server has refused or was left out, 2: invalid arguments or no response.
+    Reload(reload::Args),
+    /// List, inspect, disconnect and expire sessions, and block clients
+    ///
+    /// Exit code 0: done, 1: refused, failed or incomplete, 2: invalid arguments or no response.
+    Session(session::Args),
+    /// Spread the clients evenly over the voters, or drain one member
+    ///
+    /// It closes connections, and their clients resume their sessions on other members.
+    ///
+    /// Exit code 0: done, 1: refused or incomplete, 2: invalid arguments or no response.
+    Rebalance(rebalance::Args),
 }
 
 /// The options of all these commands.
@@ -81,6 +103,9 @@ pub(crate) fn run(command: &Command, out: &mut Output) -> Result<u8, Failure> {
     match command {
         Command::Status(args) => args.common.run(out, |target| status::run(args, target)),
         Command::MoveLeader(args) => args.common.run(out, |target| admin::move_leader(args, target)),
+        Command::Reload(args) => reload::run(args, out),
+        Command::Session(args) => session::run(args, out),
+        Command::Rebalance(args) => args.common.run(out, |target| rebalance::run(args, target)),
         Command::Member(command) => member::run(command, out),
         Command::LogLevel(args) => args.common.run(out, |target| admin::log_level(args, target)),
     }
@@ -98,6 +123,10 @@ impl Common {
             let prober = Prober { tls, timeout: self.response_timeout.unwrap_or(default) };
             command(&mut Target { connector, prober })
         });
+        self.print(out, outcome)
+    }
+
+    fn print(&self, out: &mut Output, outcome: Result<Outcome, Failure>) -> Result<u8, Failure> {
         match &outcome {
             Ok(outcome) if self.json => writeln!(out, "{}", outcome.json)?,
             Ok(outcome) => writeln!(out, "{}", outcome.text)?,

@@ -29,13 +29,16 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     let is_urgent = !args.wait && !target.connector.configuration.wants_sasl;
     loop {
         let status = if is_urgent { target.status_within(target.prober.timeout) } else { target.status() };
-        let status = match status {
+        let mut status = match status {
             Ok(status) => status,
             Err(failure) if args.wait && waiter.pause(&failure.text) => continue,
             Err(failure) => return Err(failure),
         };
         let (is_met, answer) = match args.can_stop {
-            Some(id) => can_stop(&status, id)?,
+            Some(id) => {
+                target.prober.try_handshakes(&mut status);
+                can_stop(&status, id)?
+            }
             None => {
                 (status.failures_tolerated.is_some() && status.members.iter().all(|one| one.healthy), String::new())
             }

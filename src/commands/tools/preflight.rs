@@ -20,7 +20,7 @@ use crate::commands::tools::installation::{default_config, parse_path, unit_conf
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
 use crate::os::platform;
-use crate::server::{DataSummary, dry_run_recovery, dry_run_settings};
+use crate::server::{DataSummary, certificate_obstacles, dry_run_recovery, dry_run_settings};
 use crate::wire::printable;
 use for_java::Release;
 use user::User;
@@ -125,8 +125,17 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     }
     findings.extend(logged.into_iter().map(|text| Finding::new(Level::Warning, text)));
     findings.extend(settings.err().map(|error| Finding::new(Level::Risk, error.to_string())));
+    findings.extend(certificates(effective));
     findings.extend(args.for_java.iter().flat_map(|release| release.obstacles(file, &config, data.as_ref())));
     (findings, open_admin_port(&config, data.is_none_or(|data| data.has_open_root)))
+}
+
+/// Whether this member, with its files, and the running members, with what they have loaded, would accept each other.
+fn certificates(config: &Config) -> impl Iterator<Item = Finding> {
+    // The dry run has reported what loading the stores logs.
+    let (obstacles, _) = with_warnings(|| certificate_obstacles(config));
+    let remedy = "Do not restart this member yet. Correct the stores, and run oxkeeper reload --all";
+    obstacles.into_iter().map(move |text| Finding::new(Level::Warning, text).remedy(remedy))
 }
 
 fn is_service(file: &Path) -> bool {
@@ -269,7 +278,7 @@ fn open_admin_port(config: &Config, has_open_root: bool) -> Option<Finding> {
     let admin = remote_admin_port(config).filter(|_| !needs_login && (has_open_root || config.skip_acl))?;
     let cause = if config.skip_acl { "skipACL is on" } else { "/ has its initial open ACL" };
     let text = format!(
-        "{admin} takes snapshot, restore, move_leader, log_level and shed_connections from any caller while {cause}"
+        "{admin} takes snapshot, restore, move_leader, log_level, reload and the session commands from any caller while {cause}"
     );
     Some(
         Finding::new(Level::Warning, text).remedy("To restrict them, set an ACL on / or admin.serverAddress=127.0.0.1"),

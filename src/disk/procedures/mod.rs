@@ -58,6 +58,8 @@ pub(crate) struct Storage<D> {
     disk: D,
     dirs: Dirs,
     config: Arc<Config>,
+    /// Replaces the keys in `config`, which a reload leaves as they were.
+    autopurge: Arc<Mutex<purge::Autopurge>>,
     record_lock: Arc<Mutex<()>>,
     now_us: Arc<dyn Fn() -> i64 + Send + Sync>,
 }
@@ -66,7 +68,15 @@ impl<D: Disk> Storage<D> {
     /// Touches no file. `now_us` only measures durations for metrics and log lines; no decision depends on it.
     pub(crate) fn new(disk: D, config: &Config, now_us: impl Fn() -> i64 + Send + Sync + 'static) -> Self {
         let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
-        Storage { disk, dirs, config: Arc::new(config.clone()), record_lock: Arc::default(), now_us: Arc::new(now_us) }
+        let autopurge = Arc::new(Mutex::new(purge::Autopurge::of(config)));
+        Storage {
+            disk,
+            dirs,
+            autopurge,
+            config: Arc::new(config.clone()),
+            record_lock: Arc::default(),
+            now_us: Arc::new(now_us),
+        }
     }
 
     /// The same settings for other directories.

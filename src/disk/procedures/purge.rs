@@ -5,9 +5,12 @@
 use super::Storage;
 use super::recovery::replay::looks_whole;
 use super::supersede::forget_outdated;
+use crate::config::Config;
 use crate::disk::fs::set_aside::remove;
 use crate::disk::{Dirs, Disk, StoreError, markers};
+use crate::os::locked;
 use crate::wire::proto::Zxid;
+use std::time::Duration;
 
 /// Bounds the work, because each step checks all snapshots that it keeps. The first step removes any excess.
 const STEPS_MAX: usize = 1_000;
@@ -59,10 +62,33 @@ pub fn purge<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<Purged, St
     Ok(purged)
 }
 
+/// The keys `autopurge.*`.
+pub(super) struct Autopurge {
+    interval: Duration,
+    retain: usize,
+}
+
+impl Autopurge {
+    pub(super) fn of(config: &Config) -> Self {
+        let retain = usize::try_from(config.autopurge_snap_retain_count).unwrap_or(RETAIN_MIN);
+        Autopurge { interval: config.purge_interval(), retain }
+    }
+}
+
 impl<D: Disk> Storage<D> {
+    pub(crate) fn reload_autopurge(&self, config: &Config) {
+        *locked(&self.autopurge) = Autopurge::of(config);
+    }
+
+    /// The time between two purges, and the number of snapshots that they retain.
+    pub(crate) fn purge_rule(&self) -> (Duration, usize) {
+        let rule = locked(&self.autopurge);
+        (rule.interval, rule.retain)
+    }
+
     /// Whether `autopurge.purgeInterval` enables purging.
     pub(crate) fn purges(&self) -> bool {
-        self.config.autopurge_purge_interval_hours > 0
+        !locked(&self.autopurge).interval.is_zero()
     }
 
     /// Removes old snapshots and logs if autopurge is on, and logs the result. Returns whether any file was removed.
@@ -76,7 +102,7 @@ impl<D: Disk> Storage<D> {
 
     /// Prepares a purge without touching any file. The caller checks that autopurge is on.
     pub(crate) fn begin_purge(&self) -> PurgeJob<D> {
-        let retain = usize::try_from(self.config.autopurge_snap_retain_count).unwrap_or(RETAIN_MIN);
+        let retain = locked(&self.autopurge).retain;
         PurgeJob { storage: self.clone(), retain, keep: retain + STEPS_MAX, purged: Purged::default() }
     }
 }

@@ -25,6 +25,7 @@ mod leader;
 mod leases;
 mod lifecycle;
 mod limits;
+mod live;
 mod local_sessions;
 mod ordering;
 mod oversize;

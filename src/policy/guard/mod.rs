@@ -5,9 +5,11 @@
 //! limit without a lock. Must not depend on any layer but `wire`.
 
 mod budget;
+mod client_pattern;
 mod hits;
 mod rate;
 
 pub use budget::{Budget, Budgets, Shortage, Usage, grows};
+pub(crate) use client_pattern::ClientPattern;
 pub(crate) use hits::{ACTIVE_MS, Limit, LimitHits};
 pub use rate::{PrefixRates, Rate, Rates};

@@ -77,6 +77,10 @@ impl Logins {
         Logins { mechanism, tolerant }
     }
 
+    pub(crate) fn has_users(&self) -> bool {
+        !matches!(&self.mechanism, Mechanism::Passwords { users, .. } if users.is_empty())
+    }
+
     /// Processes a client's token. `connection` must be unique for the lifetime of the process, because the nonce is
     /// derived from it. As in Java, DIGEST-MD5 ignores the content of the first token.
     pub fn receive(&self, exchange: &mut Exchange, token: &[u8], connection: [u64; 2]) -> Result<Step, Refusal> {

@@ -38,6 +38,7 @@ use revocation::Revocation;
 use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ServerConfig, Side, SupportedCipherSuite, SupportedProtocolVersion, version};
+use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -225,6 +226,20 @@ impl<'a> Settings<'a> {
     pub fn files(&self) -> Vec<PathBuf> {
         let stores = [&self.key, &self.trust, &self.client_key, &self.server_trust];
         stores.into_iter().flatten().flat_map(Store::files).map(Path::to_path_buf).collect()
+    }
+
+    /// The kind of peer, for messages.
+    pub(crate) fn peers(&self) -> &'static str {
+        self.peers
+    }
+
+    /// A hash of the stores' settings and of the contents of their files.
+    pub(crate) fn fingerprint(&self) -> [u8; 32] {
+        let mut hash = Sha256::new();
+        for store in [&self.key, &self.trust, &self.client_key, &self.server_trust].into_iter().flatten() {
+            store.hash_into(&mut hash);
+        }
+        hash.finalize().into()
     }
 
     /// The enabled protocol versions. The default is TLS 1.3 and TLS 1.2.

@@ -38,6 +38,17 @@ pub(super) struct Contents {
 }
 
 impl Store {
+    pub fn hash_into(&self, hash: &mut impl sha2::Digest) {
+        hash.update(format!(
+            "{:?}",
+            (&self.setting, &self.file, self.password.as_ref().map(Secret::expose), self.kind)
+        ));
+        // Reading a pipe would consume it.
+        for file in self.files().filter(|file| file.is_file()) {
+            hash.update(text::read_bytes(file).unwrap_or_default());
+        }
+    }
+
     /// `None` without a location.
     pub fn new(
         setting: &str,

@@ -2,12 +2,14 @@
 //! it. Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
 
 pub(in crate::server) mod listing;
+mod sessions;
 mod status;
 mod viewer;
 mod watches;
 mod worker;
 
 pub(in crate::server) use listing::ListingBudget;
+pub(in crate::server) use sessions::{Purpose, Selection};
 pub(in crate::server) use viewer::Viewer;
 pub(in crate::server) use worker::{Output, Worker};
 
@@ -21,7 +23,7 @@ use crate::reactor::{Reactor, ReactorStats};
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::driver::Driver;
 use crate::server::peers::Link;
-use crate::survey::{AdminEndpoint, REPORT_REQUEST};
+use crate::survey::{AdminEndpoint, REPORT_REQUEST, TRIAL_REQUEST};
 use crate::telemetry::admin::top::{TALKERS_SHOWN, Talk};
 use crate::telemetry::admin::view::Extent;
 use crate::telemetry::admin::view::{
@@ -46,7 +48,6 @@ const TRUNCATED: &str = "The listing is incomplete because it exceeds the size l
 
 /// Runs the four-letter words and admin commands of one server.
 pub struct CommandRunner {
-    allowed: Vec<&'static str>,
     settings: Settings,
     dirs: Dirs,
     trace_mask: Arc<AtomicI64>,
@@ -66,6 +67,8 @@ pub struct CommandRunner {
     pub(in crate::server) reports: Worker,
     /// Builds status reports, which must not queue behind other commands. `None` if they are turned off.
     statuses: Option<Worker>,
+    /// Tries TLS handshakes with the other members.
+    trials: Worker,
     /// False only with `statusReport.enabled=false`.
     reports_findings: bool,
     /// This server was started with its secure client port in its server line.
@@ -85,10 +88,7 @@ struct ReactorSample {
 impl CommandRunner {
     /// `port` is the bound plaintext client port, or -1 if there is none.
     pub fn new(config: &Config, port: i32, dirs: Dirs, monitor: Arc<Monitor>, trace_mask: Arc<AtomicI64>) -> Self {
-        let allowed = crate::telemetry::admin::commands::all().map(|command| command.word);
-        let allowed = allowed.filter(|word| !word.is_empty());
         CommandRunner {
-            allowed: allowed.filter(|word| config.four_letter_word_allowed(word)).collect(),
             settings: Settings {
                 client_port: port,
                 secure_client_port: config.secure_client_port.map_or(-1, i32::from),
@@ -114,6 +114,7 @@ impl CommandRunner {
             listings: Worker::new("admin-listing"),
             reports: Worker::new("admin-report"),
             statuses: config.reports_status().then(|| Worker::new("admin-status")),
+            trials: Worker::new("admin-trial"),
             reports_findings: config.status_report_enabled(),
             has_secure_line: config.own_line().is_some_and(|own| own.secure_client().is_some()),
             admin: OnceLock::new(),
@@ -152,6 +153,7 @@ impl CommandRunner {
     /// The current settings, for `conf`.
     fn settings(&self) -> Settings {
         let mut settings = self.settings.clone();
+        settings.max_client_cnxns = self.driver.live.config().max_client_cnxns;
         settings.client_port = self.client_port.load(Ordering::Relaxed);
         settings.secure_client_port = self.secure_client_port.load(Ordering::Relaxed);
         if let (Some(member), Some(ensemble)) = (&mut settings.member, self.driver.ensemble()) {
@@ -182,8 +184,13 @@ impl CommandRunner {
     ) -> Output {
         // The sequence with which a telnet client disconnects counts as a four-letter word, and gets an empty response.
         let Some(command) = four_letter::command(word) else { return String::new().into() };
-        if !self.allowed.contains(&command.word) {
+        if !self.driver.live.config().four_letter_word_allowed(command.word) {
             return four_letter::not_whitelisted(command).into();
+        }
+        if [&word[..], argument].concat() == TRIAL_REQUEST && self.reports_findings {
+            let runner = self.clone();
+            let failures = self.trials.run(async move { serde_json::json!(runner.handshake_failures()).to_string() });
+            return failures.await.unwrap_or_else(|error| format!("srvr cannot start a thread: {error}\n").into());
         }
         let wants_report = [&word[..], argument].concat() == REPORT_REQUEST;
         if let Some(worker) = self.statuses.as_ref().filter(|_| wants_report) {
@@ -222,7 +229,7 @@ impl CommandRunner {
     ) -> io::Result<Output> {
         let (worker, runner) = (self.worker_for(&parts), self.clone());
         let command = async move {
-            let mut listing_budget = ListingBudget::new(runner.monitor.memory_budget);
+            let mut listing_budget = ListingBudget::new(runner.driver.budget.memory());
             let mut view = runner.view(&parts, &mut listing_budget).await;
             if parts.contains(&Part::Talk) {
                 viewer.redact(&runner.driver.tree, &mut view.talk.talkers);

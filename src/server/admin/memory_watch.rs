@@ -2,8 +2,10 @@
 
 use crate::config::Config;
 use crate::os::platform::{self, Memory};
+use crate::policy::guard::Budget;
 use crate::server::{ServerError, thread};
 use crate::survey::Resources;
+use std::sync::Arc;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -11,7 +13,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const INTERVALS_PER_ROUND: usize = 120;
 
 /// `memoryBudgetInMb`, in bytes.
-pub(super) fn budget(config: &Config) -> Option<u64> {
+fn budget(config: &Config) -> Option<u64> {
     u64::try_from(config.memory_budget_mb).ok().filter(|mb| *mb > 0).map(|mb| mb << 20)
 }
 
@@ -41,12 +43,12 @@ pub(in crate::server) fn warn_without_budget(config: &Config) {
 }
 
 pub(in crate::server) fn start(
-    budget: Option<u64>,
+    budget: Arc<Budget>,
     is_closed: impl Fn() -> bool + Send + 'static,
 ) -> Result<(), ServerError> {
     let run = move || {
         while !is_closed() {
-            let mut resources = resources(budget);
+            let mut resources = resources(budget.memory());
             let mut has_warned = false;
 
             for _ in (0..INTERVALS_PER_ROUND).take_while(|_| !is_closed()) {

@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::disk::procedures::LoadTimes;
 use crate::member::{Member, Mode};
 use crate::reactor::{CatchUps, Reactor, ReactorStats};
+use crate::security::tls;
 use crate::server::admin::health::HealthView;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::driver::Driver;
@@ -35,12 +36,8 @@ pub struct Monitor {
     provider: Provider,
     /// `metricsProvider.exportJvmInfo`.
     shows_process: bool,
-    /// `memoryBudgetInMb`, bytes.
-    pub(in crate::server) memory_budget: Option<u64>,
     /// Whether a client port may use TLS.
     serves_tls: bool,
-    /// The stores whose certificates are watched for expiry.
-    key_stores: Vec<PathBuf>,
     /// `backup.metricsFile`.
     backup_file: Option<PathBuf>,
     /// `observerMasterPort`.
@@ -81,9 +78,7 @@ impl Monitor {
         Arc::new(Monitor {
             provider: provider_of(config),
             shows_process: config.metrics_export_jvm_info,
-            memory_budget: memory_watch::budget(config),
             serves_tls: config.may_serve_tls(),
-            key_stores: crate::security::tls::server_files(config),
             backup_file: config.backup_metrics_file(),
             serves_observers: config.observer_master_port > 0,
             dirs: [("data", config.data_dir.clone()), ("log", config.data_log_dir.clone())],
@@ -117,10 +112,10 @@ impl Monitor {
         if let Some(failures) = self.driver.member(|member| redundancy(member, &health.findings)) {
             readings.set_own(metrics::FAILURES_TOLERATED, "", failures as f64);
         }
-        for (store, seconds) in crate::security::tls::expiries(&self.key_stores) {
+        for (store, seconds) in self.certificate_expiries() {
             readings.set_own(metrics::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS, &store, seconds as f64);
         }
-        if let Some(ratio) = memory_watch::resources(self.memory_budget).limit_ratio() {
+        if let Some(ratio) = memory_watch::resources(self.driver.budget.memory()).limit_ratio() {
             readings.set_own(metrics::MEMORY_LIMIT_RATIO, "", ratio);
         }
         if let Some(file) = &self.backup_file {
@@ -134,10 +129,15 @@ impl Monitor {
         prometheus::filtered(prometheus::text(&readings, self.shows_process.then_some(&process)), names)
     }
 
+    /// When the certificates in use expire, in Unix time, by the setting of their key store.
+    pub(super) fn certificate_expiries(&self) -> impl Iterator<Item = (String, i64)> {
+        tls::expiries(&tls::server_files(&self.driver.live.config())).into_iter()
+    }
+
     /// The process metrics. The memory budget, if there is one, is reported as the maximum heap size.
     fn process(&self) -> Process {
         let process = Process::this();
-        Process { heap_max: self.memory_budget.or(process.heap_max), ..process }
+        Process { heap_max: self.driver.budget.memory().or(process.heap_max), ..process }
     }
 
     /// The process metrics for `mntr`, if Apache ZooKeeper would include JVM metrics with this configuration.

@@ -95,6 +95,7 @@ pub fn start(ports: Vec<Port>, monitor: Arc<Monitor>) -> Result<SocketAddr, Serv
     let first = ports[0].1;
     for Port(listener, address, https) in ports {
         tracing::info!(%address, https = https.as_ref().map(|_| true), "serving Prometheus metrics at /metrics");
+        https.iter().for_each(|https| https.register(&monitor.driver.live, None));
         runtime.spawn(accept(listener, https, monitor.clone()));
     }
     thread("metrics".into(), move || runtime.block_on(std::future::pending::<()>())).map(|_| first)

@@ -7,8 +7,9 @@ use crate::disk::{Dirs, Disk, RealDisk};
 use crate::os::clock::Clock;
 use crate::os::platform;
 use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
-use crate::server::ServerError;
 use crate::server::driver::Driver;
+use crate::server::live::{Part, Reload};
+use crate::server::{ServerError, locked};
 use crate::state::tree::Tree;
 use hashbrown::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,46 +19,83 @@ use tikv_jemalloc_ctl::{background_thread, epoch, stats};
 /// The time between two measurements. Clients can exceed a budget by as much as they write in this time.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Creates the configured budgets. If any is set, starts the thread that measures the usage.
+/// Sets the configured budgets, and starts the thread that measures the usage while any is set.
 pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Budget>, ServerError> {
-    let bytes = |mb: i64| u64::try_from(mb).unwrap_or(0) << 20;
-    let budget = Arc::new(Budget::new(Budgets {
-        memory: bytes(config.memory_budget_mb),
-        disk: bytes(config.disk_budget_mb),
-        reserve: bytes(config.disk_reserve_mb),
-    }));
-    if budget.is_limited() {
-        let (budget, dirs) = (budget.clone(), dirs.clone());
-        // Measure once before the first client is served.
-        let vacant = |driver: &Driver| driver.tree.read(Tree::free_bytes) as u64;
-        let has_files = config.disk_budget_mb > 0;
-        let mut latest = Latest::default().measure(&dirs, vacant(&driver), has_files);
-        apply(&budget, &dirs, latest);
-        for (key, limit, measured) in [
-            ("memoryBudgetInMb", config.memory_budget_mb, latest.memory),
-            ("diskBudgetInMb", config.disk_budget_mb, latest.disk),
-            ("diskReserveInMb", config.disk_reserve_mb, latest.free),
+    let meter = Arc::new(Meter { driver: driver.clone(), dirs: dirs.clone(), latest: Mutex::default() });
+    meter.set_limits(config);
+    driver.live.register(&meter);
+
+    crate::server::thread("budgets".into(), move || {
+        loop {
+            std::thread::sleep(INTERVAL);
+            if meter.driver.status().is_stopping {
+                return;
+            }
+            if meter.driver.budget.is_limited() {
+                meter.measure();
+            }
+        }
+    })?;
+    Ok(driver.budget.clone())
+}
+
+struct Meter {
+    driver: Arc<Driver>,
+    dirs: Dirs,
+    latest: Mutex<Latest>,
+}
+
+impl Meter {
+    /// The limits apply to the next request.
+    fn set_limits(&self, config: &Config) {
+        let bytes = |mb: i64| u64::try_from(mb).unwrap_or(0).saturating_mul(1 << 20);
+        let limits = Budgets {
+            memory: bytes(config.memory_budget_mb),
+            disk: bytes(config.disk_budget_mb),
+            reserve: bytes(config.disk_reserve_mb),
+        };
+        if limits == self.driver.budget.limits() {
+            return;
+        }
+        self.driver.budget.set_limits(limits);
+
+        let latest = self.measure();
+        for (shortage, limit, measured) in [
+            (Shortage::Memory, limits.memory, latest.memory),
+            (Shortage::Disk, limits.disk, latest.disk),
+            (Shortage::Reserve, limits.reserve, latest.free),
         ] {
             if limit > 0 && measured.is_none() {
+                let key = shortage.key();
                 tracing::warn!(key, "cannot measure the usage that this setting limits; the limit is not enforced");
             }
         }
+
         // jemalloc returns free pages gradually. Without its background thread, it does so only during allocations.
         if let Err(error) = background_thread::write(true) {
             tracing::debug!(%error, "cannot start the allocator's background thread");
         }
-        crate::server::thread("budgets".into(), move || {
-            loop {
-                std::thread::sleep(INTERVAL);
-                latest = latest.measure(&dirs, vacant(&driver), has_files);
-                if driver.status().is_stopping {
-                    return;
-                }
-                apply(&budget, &dirs, latest);
-            }
-        })?;
     }
-    Ok(budget)
+
+    fn measure(&self) -> Latest {
+        let vacant = self.driver.tree.read(Tree::free_bytes) as u64;
+        let mut latest = locked(&self.latest);
+        *latest = latest.measure(&self.dirs, vacant, self.driver.budget.limits().disk > 0);
+
+        // The directories may belong to the next server by now.
+        if !self.driver.status().is_stopping {
+            apply(&self.driver.budget, &self.dirs, *latest);
+        }
+        *latest
+    }
+}
+
+impl Part for Meter {
+    fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
+        let config = reload.config.clone();
+        reload.on_commit(move || self.set_limits(&config));
+        Ok(())
+    }
 }
 
 /// The latest measurements, in bytes. A value is `None` until it has been measured successfully.

@@ -5,6 +5,7 @@ pub(super) mod budgets;
 mod client_port;
 mod over_limit;
 pub(super) mod reactor_thread;
+mod reload;
 mod secure_port;
 
 pub(super) use secure_port::first_context;
@@ -18,7 +19,7 @@ use super::{ServerError, provider_of, thread};
 use crate::config::Config;
 use crate::policy::guard::{Budget, PrefixRates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
-use crate::reactor::{Linearizable, MultiReadLimits, Settings};
+use crate::reactor::{Linearizable, Settings};
 use crate::security::auth::Policy;
 use crate::security::auth::sasl::Logins;
 use crate::telemetry::log_output;
@@ -61,27 +62,21 @@ impl Ports {
     ) -> Result<(), ServerError> {
         let shared = Arc::new(ReactorShared {
             driver: driver.clone(),
-            limits: Connections::of_port(config, false),
+            limits: Connections::of_port(false),
             runner: runner.clone(),
             keep_alive: config.client_tcp_keep_alive,
-            set_watches_max: usize::try_from(config.set_watches_max_bytes()).unwrap_or(0),
+            settings: reload::ClientSettings::new(config, settings, driver),
             // Every read of a standalone server is linearizable.
             linearizable: Linearizable::new(&if config.is_quorum() {
                 config.linearizable_reads_prefixes()
             } else {
                 Vec::new()
             }),
-            reads_trace_mask: config.four_letter_word_allowed("stmk"),
-            answers_oversize: config.oversize_request_reply(),
             keeper: config.keeper_extensions_enabled().then(|| crate::reactor::keeper::Extensions {
                 availability_zone: config.keeper_extensions_availability_zone(),
                 huge_replies: Arc::default(),
             }),
             skips_received: config.watch_catch_up_skip_received(),
-            multi_read: MultiReadLimits::new(
-                config.multi_read_max_ops().into(),
-                config.multi_read_max_response_bytes(),
-            ),
             has_key_scheme: config.auth_schemes().contains(crate::security::auth::key::SCHEME),
             tls_detector: self
                 .secure
@@ -91,6 +86,7 @@ impl Ports {
             log_limits: Default::default(),
         });
         if let Some((_, port, handshakes)) = self.secure {
+            driver.live.register(&handshakes.stores);
             let shared = shared.clone();
             run_or_exit("tls".into(), "the TLS listener", move || handshakes.run(shared))?;
             if config.reconfig_enabled {
@@ -105,10 +101,10 @@ impl Ports {
                 self.plain.follow(&moves, |address| runner.set_client_address(address))
             })?;
         }
-        let (settings, mut listeners) = (Arc::new(settings), Some(self.listeners));
+        let mut listeners = Some(self.listeners);
         (0..driver.mailboxes.len()).try_for_each(|id| {
-            let (shared, settings, listeners) = (shared.clone(), settings.clone(), listeners.take());
-            let run = move || reactor_thread::run(id, shared, settings, listeners);
+            let (shared, listeners) = (shared.clone(), listeners.take());
+            let run = move || reactor_thread::run(id, shared, listeners);
             run_or_exit(format!("reactor-{id}"), "a client I/O thread", run)
         })
     }

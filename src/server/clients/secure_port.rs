@@ -11,13 +11,13 @@ use crate::server::ServerError;
 use crate::server::driver::Arrival;
 use crate::server::net::limits::{Admitted, Connections};
 use crate::server::net::named_port::NamedPort;
-use crate::server::tls::{TlsSession, accept_handshake, reload};
+use crate::server::tls::{PortStores, TlsSession, accept_handshake};
 use crate::telemetry::metrics;
 use rustls::ServerConfig;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -39,10 +39,10 @@ impl SecurePort {
     /// Binds the configured port. Returns `None` if TLS is not configured. [`HandshakeThread::run`] accepts the
     /// connections.
     pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, ClientPort, HandshakeThread)>, ServerError> {
-        let Some(context) = first_context(config)? else { return Ok(None) };
+        let Some(stores) = first_stores(config)? else { return Ok(None) };
         let (port, address, listeners) = ClientPort::open_secure(config)?;
         let (unified, incoming) = unbounded_channel();
-        let handshakes = HandshakeThread { config: config.clone(), context, listeners, incoming };
+        let handshakes = HandshakeThread { config: config.clone(), stores, listeners, incoming };
         Ok(Some((Arc::new(SecurePort { address, unified }), port, handshakes)))
     }
 
@@ -55,25 +55,24 @@ impl SecurePort {
 
 /// The TLS context at startup; `None` if the server serves no TLS.
 pub(in crate::server) fn first_context(config: &Config) -> Result<Option<Arc<ServerConfig>>, Flaw> {
+    Ok(first_stores(config)?.map(|stores| stores.context()))
+}
+
+fn first_stores(config: &Config) -> Result<Option<Arc<PortStores>>, Flaw> {
     let is_wanted = config.secure_client_port.is_some() || config.client_port_unification;
-    match config.may_serve_tls().then(|| context(config, false)) {
+    match config.may_serve_tls().then(|| PortStores::of_port(config, |config| Settings::of_clients(config))) {
         Some(Err(error)) if !is_wanted => {
             tracing::warn!(%error, "a reconfiguration will not be able to open a secure client port");
             Ok(None)
         }
-        context => context.transpose(),
+        stores => stores.transpose(),
     }
-}
-
-fn context(config: &Config, is_reload: bool) -> Result<Arc<ServerConfig>, Flaw> {
-    let settings = Settings::of_clients(config).reloading(is_reload);
-    settings.accepting(&settings.parts()?)
 }
 
 /// The state that the handshake thread starts with.
 pub struct HandshakeThread {
     config: Config,
-    context: Arc<ServerConfig>,
+    pub(super) stores: Arc<PortStores>,
     listeners: Listeners,
     incoming: UnboundedReceiver<UnifiedConnection>,
 }
@@ -81,7 +80,7 @@ pub struct HandshakeThread {
 /// The state and settings that all handshakes share.
 struct Shared {
     reactors: Arc<ReactorShared>,
-    context: Mutex<Arc<ServerConfig>>,
+    stores: Arc<PortStores>,
     /// `netty.server.outstandingHandshake.limit`.
     handshakes_max: usize,
     /// `netty.server.earlyDropSecureConnectionHandshakes`.
@@ -109,7 +108,7 @@ impl HandshakeThread {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let shared = Arc::new(Shared {
             reactors,
-            context: Mutex::new(self.context),
+            stores: self.stores.clone(),
             handshakes_max: handshakes_max(self.config.netty_outstanding_handshake_limit),
             early_drop: self.config.netty_early_drop_secure_connection_handshakes,
             checks_revocation: self.config.ssl_crl || self.config.ssl_ocsp,
@@ -117,14 +116,10 @@ impl HandshakeThread {
             reverse_dns: self.config.ssl_allow_reverse_dns_lookup,
         });
         runtime.block_on(async move {
-            tokio::spawn(shared.clone().listen(self.listeners, Connections::of_port(&self.config, true)));
+            tokio::spawn(shared.clone().listen(self.listeners, Connections::of_port(true)));
             // The stores are always reloaded, because Apache ZooKeeper reads them for each connection
             // (`NettyServerCnxnFactory.initSSL`).
-            let (served, files) = (shared.clone(), Settings::of_clients(&self.config).files());
-            tokio::spawn(reload(files, move || {
-                *served.context.lock().unwrap_or_else(PoisonError::into_inner) = context(&self.config, true)?;
-                Ok(())
-            }));
+            tokio::spawn(self.stores.watch());
             while let Some((socket, peer, permit)) = self.incoming.recv().await {
                 match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
                     Ok(socket) => drop(tokio::spawn(shared.clone().detect_tls(socket, peer, permit))),
@@ -203,8 +198,7 @@ impl Shared {
     }
 
     async fn handshake(&self, socket: &TcpStream, peer: IpAddr) -> io::Result<TlsSession> {
-        let context = self.context.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let tls_session = accept_handshake(socket, context, self.checks_revocation).await?;
+        let tls_session = accept_handshake(socket, self.stores.context(), self.checks_revocation).await?;
         if !self.checks_names || tls_session.certificates().is_none() {
             return Ok(tls_session);
         }

@@ -1,7 +1,6 @@
 //! Purges old snapshots and logs: every `autopurge.purgeInterval`, and earlier when disk space is short.
 
 use super::snapshots::Snapshotter;
-use crate::config::Config;
 use crate::policy::guard::Budget;
 use crate::server::{ServerError, thread};
 use std::sync::Arc;
@@ -14,25 +13,25 @@ const PAUSE_FACTOR: u32 = 20;
 /// After this long, a purge removes the remaining files at once.
 const PACING_MAX: Duration = Duration::from_secs(600);
 
-/// Starts the purge thread if autopurge is on.
-pub(in crate::server) fn start(
-    config: &Config,
-    snapshotter: Arc<Snapshotter>,
-    budget: Arc<Budget>,
-) -> Result<(), ServerError> {
+/// Starts the purge thread. While autopurge is off, it waits for a reload.
+pub(in crate::server) fn start(snapshotter: Arc<Snapshotter>, budget: Arc<Budget>) -> Result<(), ServerError> {
     let storage = snapshotter.storage().clone();
-    if !storage.purges() {
-        return Ok(());
-    }
-    let interval = config.purge_interval();
+
     thread("purge".into(), move || {
         let is_short = || budget.lacks_disk() || storage.is_space_short();
         while !snapshotter.is_closed() {
             let (purged_at, written) = (Instant::now(), snapshotter.written());
-            purge_paced(&snapshotter, || purged_at.elapsed() < interval.min(PACING_MAX) && !is_short());
+            let rule @ (interval, _) = storage.purge_rule();
+            let is_current = || storage.purge_rule() == rule;
+            if interval.is_zero() {
+                std::thread::sleep(CHECK_INTERVAL);
+                continue;
+            }
+
+            purge_paced(&snapshotter, is_current, || purged_at.elapsed() < interval.min(PACING_MAX) && !is_short());
             // Only a new snapshot makes more files obsolete.
             let is_urgent = || snapshotter.written() > written && is_short();
-            while purged_at.elapsed() < interval && !is_urgent() && !snapshotter.is_closed() {
+            while purged_at.elapsed() < interval && is_current() && !is_urgent() && !snapshotter.is_closed() {
                 std::thread::sleep(CHECK_INTERVAL);
             }
         }
@@ -42,7 +41,7 @@ pub(in crate::server) fn start(
 
 /// Purges with pauses while it `has_time`. An fsync of the log can wait for the removal of a file, for example with
 /// online discard, so removing many files in a row stalls all writes.
-fn purge_paced(snapshotter: &Snapshotter, has_time: impl Fn() -> bool) {
+fn purge_paced(snapshotter: &Snapshotter, is_wanted: impl Fn() -> bool, has_time: impl Fn() -> bool) {
     let mut job = snapshotter.storage().begin_purge();
     loop {
         // Waiting for the lock would end the pauses of a running snapshot.
@@ -51,7 +50,7 @@ fn purge_paced(snapshotter: &Snapshotter, has_time: impl Fn() -> bool) {
         }
         // No step runs during a TRUNC or SNAP sync.
         let (lock, step_began) = (snapshotter.lock(), Instant::now());
-        if snapshotter.is_closed() || !job.step(has_time()) {
+        if snapshotter.is_closed() || !is_wanted() || !job.step(has_time()) {
             return;
         }
         drop(lock);

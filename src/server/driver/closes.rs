@@ -1,13 +1,14 @@
 //! Logs and counts the client connections that the server closes, by reason. Any thread may call it. It must not take
 //! the core's lock or the tree's.
 
+use crate::policy::guard::{Limit, LimitHits};
 use crate::policy::throttle::LogLimiter;
 use crate::reactor::CloseReason;
 use crate::server::locked;
 use crate::telemetry::metrics::{self, Readings};
 use crate::wire::proto::session::SessionId;
 use std::net::SocketAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use tracing::Level;
 
 /// The shortest time between two log lines with the same reason.
@@ -18,20 +19,31 @@ struct Tally {
     limiter: LogLimiter,
 }
 
-/// One tally for each [`CloseReason`].
-pub struct Closes([Mutex<Tally>; CloseReason::ALL.len()]);
+pub struct Closes {
+    tallies: [Mutex<Tally>; CloseReason::ALL.len()],
+    /// The reactors add the limits that close nothing.
+    pub limit_hits: Arc<LimitHits>,
+}
 
 impl Default for Closes {
     fn default() -> Self {
-        Closes(std::array::from_fn(|_| Mutex::new(Tally { closed: 0, limiter: LogLimiter::new(LOG_INTERVAL_MS) })))
+        let tally = |_| Mutex::new(Tally { closed: 0, limiter: LogLimiter::new(LOG_INTERVAL_MS) });
+        Closes { tallies: std::array::from_fn(tally), limit_hits: Arc::default() }
     }
 }
 
 impl Closes {
     /// Counts a close and logs it. Beyond the rate limit, the line has the level DEBUG.
     pub fn record(&self, reason: CloseReason, peer: SocketAddr, session: Option<SessionId>, now_ms: i64) {
+        match reason {
+            CloseReason::TooManyConnections => self.limit_hits.record(Limit::Connections, now_ms),
+            CloseReason::Throttled => self.limit_hits.record(Limit::ClosingThrottle, now_ms),
+            CloseReason::Blocked => self.limit_hits.record(Limit::Block, now_ms),
+            _ => {}
+        }
+
         let withheld = {
-            let mut tally = locked(&self.0[reason as usize]);
+            let mut tally = locked(&self.tallies[reason as usize]);
             tally.closed += 1;
             tally.limiter.pass(now_ms)
         };
@@ -58,7 +70,7 @@ impl Closes {
 
     /// Every reason has a series from the start, so that `increase()` sees the first close.
     pub fn readings_into(&self, readings: &mut Readings) {
-        for (reason, tally) in CloseReason::ALL.iter().zip(&self.0) {
+        for (reason, tally) in CloseReason::ALL.iter().zip(&self.tallies) {
             readings.set_own(metrics::CONNECTIONS_CLOSED_TOTAL, reason.label(), locked(tally).closed as f64);
         }
     }

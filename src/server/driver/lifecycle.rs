@@ -31,6 +31,7 @@ impl Driver {
         let config = self.storage.config();
         let me = config.more.my_id.filter(|_| config.is_quorum());
         let peers = me.map(|me| Peers::new(config, me, self.storage.packet_max(), self.clone())).transpose()?;
+        self.register_for_reloads(peers.as_deref());
         // Only a standalone server writes inline. A member must keep reading its sockets during an fsync, because a
         // quorum may commit without it.
         if peers.is_none() {
@@ -56,6 +57,16 @@ impl Driver {
             driver.disconnect();
             driver.finish_disk_work(job_thread, &snapshotter);
         })
+    }
+
+    fn register_for_reloads(self: &Arc<Self>, peers: Option<&Peers>) {
+        self.live.register(self);
+
+        if let Some(stores) = peers.and_then(|peers| peers.credentials.register(&self.live)) {
+            let driver = Arc::downgrade(self);
+            stores.follow(move || driver.upgrade()?.ensemble());
+            self.member_stores.get_or_init(|| stores);
+        }
     }
 
     /// Waits until no job, snapshot or purge can change a file. Another server may start on these directories in the

@@ -26,8 +26,10 @@ pub(super) use mailbox::Arrival;
 
 use super::disk_threads::audit_log::AuditLog;
 use super::disk_threads::log_thread::Log;
+use super::live::{Live, Part, Reload};
 use super::locked;
 use super::peers::{Link, Loan};
+use super::tls::MemberStores;
 use super::tree_lock::TreeLock;
 use crate::config::{Ensemble, REACTORS_MAX};
 use crate::consensus::membership::Membership;
@@ -37,6 +39,7 @@ use crate::disk::markers::Committed;
 use crate::disk::procedures::Storage;
 use crate::member::{Input, Job, LockTimes, Member, Mode, Now, Output, SharedTree, Stall, Status};
 use crate::os::clock::Clock;
+use crate::policy::guard::Budget;
 use crate::reactor::{Delivery, Reactor, Submission};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics::{self, Counter, Readings};
@@ -61,6 +64,10 @@ pub(super) struct Driver {
     pub stall: Stall,
     pub audit: Option<Arc<AuditLog>>,
     pub closes: closes::Closes,
+    pub live: Arc<Live>,
+    pub budget: Arc<Budget>,
+    /// Set if the members use TLS.
+    pub member_stores: OnceLock<Arc<MemberStores>>,
     /// TLS handshakes in progress.
     pub handshakes: AtomicUsize,
     /// TLS handshakes that have failed since clients began to be served.
@@ -152,6 +159,9 @@ impl Driver {
             stall: Stall::default(),
             audit,
             closes: Default::default(),
+            live: Arc::new(Live::new(storage.config())),
+            budget: Arc::default(),
+            member_stores: OnceLock::new(),
             handshakes: AtomicUsize::new(0),
             auth_failed: AtomicI64::new(0),
             published: Published::default(),
@@ -311,6 +321,17 @@ impl Driver {
     /// Resets the core's metrics, for `srst`.
     pub fn reset_readings(&self) {
         self.lock().member.reset_readings();
+    }
+}
+
+impl Part for Driver {
+    fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
+        let config = reload.config.clone();
+        reload.on_commit(move || {
+            self.storage.reload_autopurge(&config);
+            self.lock().member.reload(&config, self.now());
+        });
+        Ok(())
     }
 }
 

@@ -74,10 +74,15 @@ impl Connections {
         Connections { per_address_max, total_max, secure: false, counts: Arc::default() }
     }
 
-    /// The limits of the secure or the plain client port. As in Java, each port counts its connections separately.
-    pub fn of_port(config: &Config, secure: bool) -> Self {
+    /// For the secure or the plain client port. As in Java, each port counts its connections separately.
+    pub fn of_port(secure: bool) -> Self {
+        Connections { secure, ..Self::new(0, 0) }
+    }
+
+    /// A permit on a client port, whose limits a reload can change.
+    pub fn admit_client(&self, address: IpAddr, config: &Config) -> Option<Admitted> {
         let max = |count: i32| usize::try_from(count).unwrap_or(0);
-        Connections { secure, ..Self::new(max(config.max_client_cnxns), max(config.max_cnxns)) }
+        self.admit_within(address, (max(config.max_client_cnxns), max(config.max_cnxns)), false)
     }
 
     /// Returns a permit, unless a limit is reached.

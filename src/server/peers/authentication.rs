@@ -1,18 +1,21 @@
 //! Authenticates connections between members: TLS first, then SASL (`QuorumAuth`). If neither is configured, the
 //! connection is used unchanged.
 
-use crate::config::Config;
+use crate::config::{Config, LoginModule};
 use crate::security::auth::digest_md5::{self, MEMBERS};
 use crate::security::digest_nonce::nonce;
+use crate::security::jaas;
 use crate::security::kerberos::fresh;
 use crate::security::kerberos::protocol::{self as kerberos, Initiator, Surroundings};
 use crate::security::kerberos::service::{Tickets, canonical};
 use crate::security::logins::{self, Admission, Identity};
-use crate::server::ServerError;
-use crate::server::tls::Members;
+use crate::server::live::{Live, Part, Reload};
+use crate::server::tls::{MemberStores, Members};
+use crate::server::{ServerError, locked};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// The magic number at the start of every `QuorumAuthPacket`.
@@ -33,6 +36,8 @@ enum Status {
 }
 
 struct Sasl {
+    /// The JAAS sections from which it was loaded.
+    sections: Sections,
     admission: Admission,
     identity: Option<Identity>,
     /// `kerberos.canonicalizeHostNames`.
@@ -43,11 +48,45 @@ struct Sasl {
     server_requires: bool,
 }
 
+type Sections = [Option<Vec<LoginModule>>; 2];
+
+fn sections(config: &Config) -> Result<Sections, String> {
+    Ok([
+        jaas::section(config, &config.quorum_auth_server_login_context)?,
+        jaas::section(config, &config.quorum_auth_learner_login_context)?,
+    ])
+}
+
+impl Part for Mutex<Arc<Sasl>> {
+    fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
+        // A changed keytab is read at its next use, and the tickets are worth keeping.
+        let old = locked(&self).clone();
+        if sections(&reload.config)? == old.sections {
+            return Ok(());
+        }
+
+        let new = Sasl::load(&reload.config)?;
+        // A member that has not reloaded yet still has the old section.
+        let fits = new.admits(&new) && new.admits(&old) && old.admits(&new);
+        if old.admits(&old) && !fits && !reload.is_forced {
+            return Err(
+                "the JAAS file: members with the old and the new quorum logins would refuse each other. Add a new \
+                        user on all members, then log in with it, then remove the old one; or use --force"
+                    .into(),
+            );
+        }
+
+        reload.report.reloaded.push("the JAAS sections for the quorum".into());
+        reload.on_commit(move || *locked(&self) = Arc::new(new));
+        Ok(())
+    }
+}
+
 /// The credentials of this server.
 #[derive(Default)]
 pub struct Credentials {
     tls: Option<Members>,
-    sasl: Option<Sasl>,
+    sasl: Option<Arc<Mutex<Arc<Sasl>>>>,
 }
 
 fn refused(why: impl ToString) -> io::Error {
@@ -57,20 +96,15 @@ fn refused(why: impl ToString) -> io::Error {
 impl Credentials {
     /// Loads the configured key stores and JAAS sections.
     pub fn new(config: &Config) -> Result<Self, ServerError> {
-        let sasl = match config.quorum_auth_enable_sasl {
-            false => None,
-            true => {
-                let (admission, identity) = logins::of_members(config).map_err(|error| ServerError::login(error.0))?;
-                Some(Sasl {
-                    admission,
-                    identity,
-                    canonicalizes: config.kerberos_canonicalize_host_names,
-                    learner_requires: config.quorum_auth_learner_require_sasl,
-                    server_requires: config.quorum_auth_server_require_sasl,
-                })
-            }
-        };
-        Ok(Credentials { tls: Members::new(config)?, sasl })
+        let sasl =
+            config.quorum_auth_enable_sasl.then(|| Sasl::load(config)).transpose().map_err(ServerError::login)?;
+        Ok(Credentials { tls: Members::new(config)?, sasl: sasl.map(Sasl::shared) })
+    }
+
+    /// Takes part in reloads. Returns the stores, if the members use TLS.
+    pub(in crate::server) fn register(&self, live: &Live) -> Option<Arc<MemberStores>> {
+        self.sasl.iter().for_each(|sasl| live.register(sasl));
+        self.tls.as_ref().map(|tls| tls.stores.clone()).inspect(|stores| live.register(stores))
     }
 
     /// Runs the TLS handshake on an outgoing connection, if `sslQuorum` is on. `names` are the peer's host names. TCP
@@ -91,20 +125,20 @@ impl Credentials {
         }
     }
 
-    fn tickets(&self) -> Option<(&Sasl, &Tickets)> {
-        let sasl = self.sasl.as_ref()?;
-        let Some(Identity::Tickets(tickets)) = &sasl.identity else { return None };
-        Some((sasl, tickets))
+    fn sasl(&self) -> Option<Arc<Sasl>> {
+        self.sasl.as_ref().map(|sasl| locked(sasl).clone())
     }
 
     /// Whether this member needs a Kerberos ticket for each member that it dials.
     pub fn has_tickets(&self) -> bool {
-        self.tickets().is_some()
+        self.sasl().is_some_and(|sasl| sasl.tickets().is_some())
     }
 
     /// Renews the ticket for the member at `host` ahead of its use. May wait for a KDC.
     pub fn renew(&self, host: &str) {
-        if let Some((sasl, tickets)) = self.tickets() {
+        if let Some(sasl) = self.sasl()
+            && let Some(tickets) = sasl.tickets()
+        {
             tickets.renew(&tickets.service_at(&sasl.name_of(host)));
         }
     }
@@ -112,14 +146,15 @@ impl Credentials {
     /// Obtains the ticket for the member at `host` before dialling it, because that member would not wait for a KDC
     /// during the handshake.
     pub fn fetch_ticket(&self, host: &str) -> io::Result<()> {
-        let Some((sasl, tickets)) = self.tickets() else { return Ok(()) };
+        let Some(sasl) = self.sasl() else { return Ok(()) };
+        let Some(tickets) = sasl.tickets() else { return Ok(()) };
         tickets.ticket(&tickets.service_at(&sasl.name_of(host))).map(drop).map_err(io::Error::other)
     }
 
     /// The connecting side of SASL: authenticates this server, and verifies the member at `host`
     /// (`SaslQuorumAuthLearner`).
     pub fn authenticate_to_peer(&self, socket: &TcpStream, host: &str, timeout: Duration) -> io::Result<()> {
-        let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.learner_requires) else { return Ok(()) };
+        let Some(sasl) = self.sasl().filter(|sasl| sasl.learner_requires) else { return Ok(()) };
         with_read_timeout(socket, timeout, || match &sasl.identity {
             None => Err(refused("quorum SASL: the learner section of the JAAS file has no credentials")),
             Some(Identity::Password(user, password)) => digest_client(socket, user, password),
@@ -130,7 +165,7 @@ impl Credentials {
     /// The accepting side of SASL: authenticates the peer (`SaslQuorumAuthServer`). `hosts` are the host names of all
     /// members.
     pub fn authenticate_peer(&self, socket: &TcpStream, hosts: &[String], timeout: Duration) -> io::Result<()> {
-        let Some(sasl) = &self.sasl else { return Ok(()) };
+        let Some(sasl) = self.sasl() else { return Ok(()) };
         // If SASL is optional, the peer may send nothing until it has received a message, so wait only briefly.
         let first = if sasl.server_requires { timeout } else { timeout.min(OPTIONAL_SASL_TIMEOUT) };
         match with_read_timeout(socket, first, || begins_sasl(socket, first)) {
@@ -164,6 +199,40 @@ impl Credentials {
 }
 
 impl Sasl {
+    fn load(config: &Config) -> Result<Sasl, String> {
+        let sections = sections(config)?;
+        let (admission, identity) = logins::of_members(config).map_err(|error| error.0)?;
+        Ok(Sasl {
+            sections,
+            admission,
+            identity,
+            canonicalizes: config.kerberos_canonicalize_host_names,
+            learner_requires: config.quorum_auth_learner_require_sasl,
+            server_requires: config.quorum_auth_server_require_sasl,
+        })
+    }
+
+    fn shared(self) -> Arc<Mutex<Arc<Sasl>>> {
+        Arc::new(Mutex::new(Arc::new(self)))
+    }
+
+    fn tickets(&self) -> Option<&Tickets> {
+        let Some(Identity::Tickets(tickets)) = &self.identity else { return None };
+        Some(tickets)
+    }
+
+    /// Whether a member with these credentials accepts the login of `learner`, as far as that is known without a KDC.
+    fn admits(&self, learner: &Sasl) -> bool {
+        match (&self.admission, &learner.identity) {
+            _ if !learner.learner_requires => true,
+            (Admission::Passwords(users), Some(Identity::Password(user, password))) => {
+                users.get(user) == Some(password)
+            }
+            (Admission::Tickets(_), Some(Identity::Tickets(_))) => true,
+            _ => false,
+        }
+    }
+
     /// The form of a configured host name that Kerberos principals use.
     fn name_of(&self, host: &str) -> String {
         if self.canonicalizes { canonical(host) } else { host.to_owned() }
@@ -303,7 +372,17 @@ mod tests {
             (Admission::Passwords(users), Some(Identity::Password("zk".into(), password.into())));
         Credentials {
             tls: None,
-            sasl: Some(Sasl { admission, identity, canonicalizes: false, learner_requires, server_requires }),
+            sasl: Some(
+                Sasl {
+                    sections: [None, None],
+                    admission,
+                    identity,
+                    canonicalizes: false,
+                    learner_requires,
+                    server_requires,
+                }
+                .shared(),
+            ),
         }
     }
 

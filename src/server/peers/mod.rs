@@ -65,7 +65,7 @@ pub(super) struct Peers {
     me: ServerId,
     config: Config,
     host: Arc<dyn Host>,
-    credentials: Credentials,
+    pub credentials: Credentials,
     address_book: AddressBook,
     /// The longest quorum packet.
     packet_max: usize,

@@ -1,14 +1,14 @@
 //! TLS for the admin server and the metrics port. Must not depend on HTTP.
 
-use super::reload;
+use super::MemberStores;
+use super::stores::{PortStores, SettingsOf, keep_checking};
 use crate::config::Config;
 use crate::os::log_limit::LogLimit;
 use crate::security::tls::{Flaw, HANDSHAKE, Settings, explain};
-use crate::server::locked;
-use rustls::ServerConfig;
+use crate::server::live::Live;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -23,17 +23,13 @@ pub(in crate::server) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>
 
 /// The TLS side of an HTTP port.
 pub(in crate::server) struct Https {
-    context: Mutex<Arc<ServerConfig>>,
-    config: Config,
-    settings: fn(&Config) -> Settings<'_>,
+    stores: Arc<PortStores>,
+    /// The admin port has the members' files, and takes them only together with the members.
+    members: OnceLock<Arc<MemberStores>>,
     /// Port unification.
     accepts_plain: bool,
     reloads: bool,
     failures: LogLimit<IpAddr>,
-}
-
-fn load(settings: Settings<'_>) -> Result<Arc<ServerConfig>, Flaw> {
-    settings.accepting(&settings.parts()?)
 }
 
 impl Https {
@@ -54,32 +50,29 @@ impl Https {
         config.metrics_https_port().filter(|_| is_exported).map(new).transpose()
     }
 
-    fn new(
-        config: &Config,
-        settings: fn(&Config) -> Settings<'_>,
-        accepts_plain: bool,
-        reloads: bool,
-    ) -> Result<Arc<Https>, Flaw> {
-        let context = Mutex::new(load(settings(config))?);
-        Ok(Arc::new(Https {
-            context,
-            config: config.clone(),
-            settings,
-            accepts_plain,
-            reloads,
-            failures: LogLimit::default(),
-        }))
+    fn new(config: &Config, settings: SettingsOf, accepts_plain: bool, reloads: bool) -> Result<Arc<Https>, Flaw> {
+        let stores = PortStores::of_port(config, settings)?;
+        Ok(Arc::new(Https { stores, members: OnceLock::new(), accepts_plain, reloads, failures: LogLimit::default() }))
     }
 
     /// Reloads the stores when they change.
     pub async fn watch(self: Arc<Self>) {
-        let settings = || (self.settings)(&self.config).reloading(true);
-        if self.reloads {
-            reload(settings().files(), || {
-                *locked(&self.context) = load(settings())?;
-                Ok(())
-            })
-            .await;
+        if !self.reloads {
+            return;
+        }
+        keep_checking(move || {
+            if self.members.get().is_none_or(|members| members.refresh()) {
+                self.stores.refresh(|_| Ok(()));
+            }
+        })
+        .await;
+    }
+
+    /// Takes part in reloads. `members` is given if they use the same files.
+    pub fn register(&self, live: &Live, members: Option<&Arc<MemberStores>>) {
+        live.register(&self.stores);
+        if let Some(members) = members {
+            self.members.get_or_init(|| members.clone());
         }
     }
 
@@ -102,7 +95,7 @@ impl Https {
             return Ok(Either::Left(socket));
         }
         socket.set_nodelay(true)?;
-        let acceptor = TlsAcceptor::from(locked(&self.context).clone());
+        let acceptor = TlsAcceptor::from(self.stores.context());
         Ok(Either::Right(Box::new(acceptor.accept(socket).await?)))
     }
 }

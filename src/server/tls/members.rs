@@ -1,43 +1,31 @@
 //! TLS between members (`sslQuorum`). The peer threads read and write plaintext sockets. So each TLS connection is
 //! bridged to a local socket pair, and a dedicated thread copies the bytes in both directions.
 
+use super::member_stores::{MemberStores, STAGED};
+use super::stores::keep_checking;
 use crate::config::Config;
 use crate::os::resolver::look_up;
-use crate::security::tls::{HANDSHAKE, Rules, Settings, check_peer, explain, server_name};
+use crate::security::tls::{HANDSHAKE, explain, server_name};
 use crate::server::ServerError;
-use rustls::pki_types::CertificateDer;
-use rustls::{ClientConfig, ServerConfig};
 use std::io;
 use std::net::{IpAddr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, split};
 use tokio::runtime::{Builder, Runtime};
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 /// How long one direction of a connection stays open after the other has closed.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// The TLS contexts for incoming and for outgoing connections.
-type Contexts = (Arc<ServerConfig>, Arc<ClientConfig>);
-
 /// Encrypts this server's connections to other members.
 pub struct Members {
     runtime: Runtime,
-    contexts: Arc<Mutex<Contexts>>,
-    /// `sslQuorum`: outgoing connections use TLS. Otherwise TLS is only accepted, from members that a rolling upgrade
-    /// has already switched.
-    dials: bool,
+    pub(in crate::server) stores: Arc<MemberStores>,
     /// `portUnification`: plaintext connections are accepted too.
     accepts_plain: bool,
-    /// Whether host names are verified on outgoing and on incoming connections. As in ZooKeeper 3.9.7, `fips-mode`
-    /// makes no difference.
-    checks_names: (bool, bool),
-    /// `ssl.quorum.allowReverseDnsLookup`, for outgoing and for incoming connections. With `fips-mode`, Java uses no
-    /// reverse lookup on outgoing connections.
-    reverse_dns: (bool, bool),
 }
 
 impl Members {
@@ -46,55 +34,32 @@ impl Members {
         if !config.ssl_quorum && !config.port_unification {
             return Ok(None);
         }
-        let (checks, reverse_dns) =
-            (config.ssl_quorum_hostname_verification, config.ssl_quorum_allow_reverse_dns_lookup);
+
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("members-tls").enable_all().build();
         let runtime = runtime.map_err(|error| ServerError::System { what: "thread", error })?;
-        let contexts = Arc::new(Mutex::new(contexts(config, false)?));
+        let stores = Arc::new(MemberStores::new(config)?);
         if config.ssl_quorum_reload_cert_files {
-            let (config, contexts) = (config.clone(), contexts.clone());
-            runtime.spawn(super::reload(Settings::of_members(&config).files(), move || {
-                *contexts.lock().unwrap_or_else(PoisonError::into_inner) = self::contexts(&config, true)?;
-                Ok(())
-            }));
+            let stores = stores.clone();
+            runtime.spawn(keep_checking(move || _ = stores.refresh()));
         }
-        Ok(Some(Members {
-            runtime,
-            contexts,
-            dials: config.ssl_quorum,
-            accepts_plain: config.port_unification,
-            checks_names: (checks, checks && config.ssl_quorum_client_hostname_verification),
-            reverse_dns: (reverse_dns && !config.fips_mode, reverse_dns),
-        }))
-    }
-
-    fn contexts(&self) -> Contexts {
-        self.contexts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        Ok(Some(Members { runtime, stores, accepts_plain: config.port_unification }))
     }
 
     /// Runs the handshake on an outgoing connection. `names` are the peer's host names.
     pub fn dialled(&self, socket: TcpStream, names: &[String], timeout: Duration) -> io::Result<TcpStream> {
-        if !self.dials {
+        if !self.stores.dials {
             return Ok(socket);
         }
         let address = socket.peer_addr()?.ip();
         // With `multiAddress`, the name is the one that has led to this address.
         let leads_here = |name: &&String| names.len() == 1 || look_up(name, 0).iter().any(|at| at.ip() == address);
         let name = server_name(names.iter().find(leads_here).or(names.first()).map_or("", String::as_str), address);
-        let connector = TlsConnector::from(self.contexts().1);
+        let connector = TlsConnector::from(self.stores.contexts().1);
         let stream = self.run_handshake(timeout, async {
             socket.set_nonblocking(true)?;
             connector.connect(name, tokio::net::TcpStream::from_std(socket)?).await
         })?;
-        if self.checks_names.0 {
-            check_names(
-                stream.get_ref().1.peer_certificates(),
-                names,
-                address,
-                self.reverse_dns.0,
-                "ssl.quorum.hostnameVerification",
-            )?;
-        }
+        self.stores.names.outgoing(stream.get_ref().1.peer_certificates(), names, address)?;
         self.bridge(stream, address)
     }
 
@@ -112,16 +77,19 @@ impl Members {
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         let address = socket.peer_addr()?.ip();
-        let acceptor = TlsAcceptor::from(self.contexts().0);
-        let stream = self.run_handshake(timeout, async {
+        let (mut stream, is_trial) = self.run_handshake(timeout, async {
             socket.set_nonblocking(true)?;
-            acceptor.accept(tokio::net::TcpStream::from_std(socket)?).await
+            let start = LazyConfigAcceptor::new(Default::default(), tokio::net::TcpStream::from_std(socket)?).await?;
+            let is_trial = start.client_hello().alpn().is_some_and(|mut names| names.any(|name| name == STAGED));
+            let context = self.stores.staged().filter(|_| is_trial).unwrap_or_else(|| self.stores.contexts().0);
+            Ok((start.into_stream(context).await?, is_trial))
         })?;
-        // `ssl.quorum.clientAuth` may allow a member without a certificate. There is then no name to verify
-        // (`ZKTrustManager`).
-        let shown = stream.get_ref().1.peer_certificates();
-        if self.checks_names.1 && shown.is_some() {
-            check_names(shown, names, address, self.reverse_dns.1, "ssl.quorum.clientHostnameVerification")?;
+        self.stores.names.incoming(stream.get_ref().1.peer_certificates(), names, address)?;
+
+        // Staged stores admit no member yet.
+        if is_trial {
+            self.run_handshake(timeout, stream.shutdown())?;
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.bridge(stream, address)
     }
@@ -167,30 +135,6 @@ impl Members {
         });
         Ok(TcpStream::from(OwnedFd::from(near)))
     }
-}
-
-fn contexts(config: &Config, is_reload: bool) -> Result<Contexts, ServerError> {
-    let settings = Settings::of_members(config).reloading(is_reload);
-    let parts = settings.parts()?;
-    let mut accepting = settings.accepting(&parts)?;
-    // Otherwise a Java member that connects with TLS 1.2 selects a cipher suite that limits how much one key may
-    // encrypt.
-    Arc::make_mut(&mut accepting).ignore_client_order = true;
-    Ok((accepting, settings.dialling(&parts)?))
-}
-
-/// Rejects a certificate that matches neither one of these host names nor the address.
-fn check_names(
-    chain: Option<&[CertificateDer<'_>]>,
-    names: &[String],
-    address: IpAddr,
-    reverse_dns: bool,
-    key: &str,
-) -> io::Result<()> {
-    let mut hosts: Vec<String> = names.iter().cloned().chain([address.to_canonical().to_string()]).collect();
-    hosts.sort_unstable();
-    hosts.dedup();
-    check_peer(chain, &hosts, reverse_dns.then_some(address), Rules::Own, key)
 }
 
 #[cfg(test)]

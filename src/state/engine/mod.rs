@@ -180,6 +180,10 @@ impl Engine {
         &self.rules
     }
 
+    pub(crate) fn set_enforce_quota(&mut self, enforces: bool) {
+        self.rules.enforce_quota = enforces;
+    }
+
     /// Whether a transaction that is not applied yet changes this node.
     pub(crate) fn is_changing(&self, path: &str) -> bool {
         self.outstanding.changes(path)

@@ -59,7 +59,7 @@ impl ListingBudget {
 }
 
 /// Visits the items under the tree's read lock, releasing it after each [`STEP`]. Stops when `visit` returns false.
-fn in_steps<T>(tree_lock: &TreeLock, items: Vec<T>, mut visit: impl FnMut(&Tree, T) -> bool) {
+pub(super) fn in_steps<T>(tree_lock: &TreeLock, items: Vec<T>, mut visit: impl FnMut(&Tree, T) -> bool) {
     let mut items = items.into_iter();
     let mut step = |tree: &Tree| {
         let end = Instant::now() + STEP;

@@ -2,6 +2,7 @@
 
 use super::CommandRunner;
 use crate::member::{Contacts, Member, Mode};
+use crate::policy::guard::ACTIVE_MS;
 use crate::server::admin::health::HealthView;
 use crate::server::admin::memory_watch;
 use crate::survey::{BRIEF_FIELD, DiskSpace, FINDINGS_FIELD, Peer, PeerView, Report, Role};
@@ -47,10 +48,33 @@ impl CommandRunner {
             disk: disks.min_by_key(|disk| disk.free_percent()),
             membership: configuration.as_ref().map(|known| known.active.to_string()),
             is_reconfiguring: configuration.is_some_and(|known| known.proposed.is_some()),
-            resources: Some(memory_watch::resources(self.monitor.memory_budget)),
+            resources: Some(memory_watch::resources(driver.budget.memory())),
             digest_counts: Some(driver.tree.read(|tree| tree.digest_counts())),
             ..brief
         }
+    }
+
+    /// The members with which a new TLS connection fails. The reasons name certificates, so they go with the full report.
+    pub(super) fn handshake_failures(&self) -> Vec<(i64, String)> {
+        let failures = self.driver.member_stores.get().map(|stores| stores.failures()).unwrap_or_default();
+        let shown = |why| if self.statuses.is_some() { why } else { "run oxkeeper check on both".into() };
+        failures.into_iter().map(|(id, why)| (id, shown(why))).collect()
+    }
+
+    /// The limits that act, except for the budgets, and the trouble with certificates.
+    fn warnings(&self) -> Vec<String> {
+        let driver = &self.driver;
+        let wall_ms = driver.clock.wall_ms();
+        let mut warnings = Vec::from_iter(driver.closes.limit_hits.active(driver.clock.now_ms()).map(String::from));
+
+        if driver.member(|member| member.engine().over_quota_ms).is_some_and(|at_ms| wall_ms - at_ms < ACTIVE_MS) {
+            warnings.push("rejects writes above a hard quota; its log names the subtree".into());
+        }
+        for (store, _) in self.monitor.certificate_expiries().filter(|(_, seconds)| *seconds < wall_ms / 1_000) {
+            warnings.push(format!("uses an expired certificate from {store}; renew it, and run oxkeeper reload"));
+        }
+        warnings.extend(driver.live.warnings());
+        warnings
     }
 
     /// The part that names no other host and says nothing about the data. It reads no file.
@@ -85,6 +109,10 @@ impl CommandRunner {
             admin: self.admin.get().cloned(),
             findings: HealthView::of(driver).findings,
             peers: driver.contacts().map(peer_view),
+            budgets_reached: driver.budget.shortages().map(|shortage| shortage.key().into()).collect(),
+            warnings: self.warnings(),
+            has_quorum_tls: driver.live.config().ssl_quorum,
+            refuses_clients: !driver.serves_clients(),
             ..Report::default()
         }
     }

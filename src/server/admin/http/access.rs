@@ -18,7 +18,7 @@ const NOT_NAMED: &str = "Not authorized: clients of this server must authenticat
 /// The caller, with the identities of its address and of its `Authorization` header. Invalid credentials add no
 /// identity.
 pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
-    let (mut policy, running) = (shared.settings.policy.clone(), shared.running.get());
+    let (mut policy, running) = (shared.policy(), shared.running.get());
     let mut identities = authenticate(shared, request).unwrap_or_default();
     identities.extend(peer(shared, request).map(auth::ip_identity).filter(|own| !identities.contains(own)));
     let moved_to = running.and_then(|running| running.runner.moved_to());
@@ -102,7 +102,7 @@ pub(super) fn authenticate(shared: &Shared, request: &Request) -> Option<Vec<Id>
         [scheme, credentials] => (scheme, Some(credentials.as_bytes())),
         _ => return None,
     };
-    match shared.settings.policy.authenticate(Some(scheme), credentials, peer(shared, request)?, &[]) {
+    match shared.policy().authenticate(Some(scheme), credentials, peer(shared, request)?, &[]) {
         AuthOutcome::Accepted(identities) if !identities.is_empty() => Some(identities),
         _ => None,
     }

@@ -4,10 +4,10 @@
 use super::super::command_runner::Viewer;
 use super::access::{authorize, viewer};
 use super::routes::{body, text};
-use super::{Shared, log_level, move_leader, query, restore, shed_connections, snapshot};
+use super::{Shared, control, log_level, move_leader, query, restore, shed_connections, snapshot};
 use crate::telemetry::admin::commands::{COMMANDS, named};
 use crate::telemetry::admin::json::{self, Fields};
-use crate::telemetry::admin::{Command, View, Work, jackson};
+use crate::telemetry::admin::{Command, Part, View, Work, jackson};
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header};
@@ -39,7 +39,7 @@ pub(super) async fn answer(State(shared): State<Arc<Shared>>, request: Request) 
 
 const ALLOWED: &str = "GET, HEAD, POST, OPTIONS";
 
-fn not_allowed(allowed: &'static str) -> Response {
+pub(super) fn not_allowed(allowed: &'static str) -> Response {
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)], "method not allowed\n").into_response()
 }
 
@@ -60,6 +60,9 @@ pub(super) fn document(status: StatusCode, fields: &Fields) -> Response {
 async fn run(shared: &Arc<Shared>, requested_name: &str, post: bool, request: Request) -> Response {
     if requested_name == move_leader::NAME || shed_connections::NAMES.contains(&requested_name) {
         return run_action(shared, requested_name, post, request).await;
+    }
+    if let Some(command) = control::named(requested_name) {
+        return control::run(shared, command, post, request).await;
     }
     if requested_name == log_level::NAME {
         return log_level::run(shared, post, &request);
@@ -153,7 +156,7 @@ async fn fields(
         }
         Ok(None) => {}
     }
-    let properties = shared.settings.properties.clone();
+    let properties = if command.needs().contains(&Part::Properties) { shared.properties() } else { Vec::new() };
     let render = move |view: View, warning: Option<&str>| {
         let mut fields = command.answer(&View { properties, ..view });
         fields.extend(warning.map(|warning| ("error".to_owned(), warning.into())));

@@ -3,7 +3,6 @@
 use super::access::{authorize, viewer};
 use super::commands::document;
 use super::{Shared, query};
-use crate::state::tree::Tree;
 use crate::telemetry::admin::json;
 use crate::telemetry::logging::{self, FilterError};
 use axum::extract::Request;
@@ -25,11 +24,7 @@ pub(super) fn run(shared: &Shared, post: bool, request: &Request) -> Response {
 
 fn filter_after(shared: &Shared, post: bool, request: &Request) -> Result<String, (StatusCode, String)> {
     let unavailable = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
-    // The command also works without a quorum, but only a tree with data has the root's ACL.
-    let running =
-        shared.serving().or(shared.running.get().filter(|running| running.driver.tree.read(Tree::zxid).0 > 0));
-    let running =
-        running.ok_or_else(|| unavailable("this server has no data yet, so it cannot authorize the command"))?;
+    let running = shared.with_data().map_err(unavailable)?;
     authorize(shared, running, NAME, request).map_err(|(status, why)| (status, why.to_owned()))?;
     if !shared.settings.log_level_enabled {
         return Err(unavailable("admin.logLevel.enabled is off"));

@@ -6,6 +6,7 @@ mod access;
 mod address;
 mod commands;
 mod connection;
+mod control;
 mod history;
 mod liveness;
 mod log_level;
@@ -29,10 +30,11 @@ pub(in crate::server) use liveness::inform_watchdog;
 pub(in crate::server) use probes::serve_probes;
 
 use super::HttpEndpoint;
-use super::command_runner::CommandRunner;
+use super::command_runner::{CommandRunner, Worker};
 use super::monitor::Monitor;
 use crate::config::{ClientAuth, Config};
 use crate::security::auth::Policy;
+use crate::security::logins;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::driver::Driver;
@@ -41,7 +43,7 @@ use crate::server::net::limits::Connections;
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::Https;
 use crate::server::{ServerError, thread};
-use crate::state::tree::OwnerRules;
+use crate::state::tree::{OwnerRules, Tree};
 use crate::survey::AdminEndpoint;
 use crate::telemetry::admin::View;
 use crate::telemetry::admin::environment::Environment;
@@ -85,7 +87,8 @@ pub struct Settings {
     last_zxid: bool,
     snapshots: restore::Rate,
     restores: restore::Rate,
-    properties: Vec<(String, String)>,
+    /// The configuration until the data is loaded.
+    at_start: Arc<Config>,
 }
 
 /// The callers to which the web page shows znodes. By default these are the callers that could also connect as
@@ -140,6 +143,8 @@ struct Shared {
     trace_mask: Arc<AtomicI64>,
     running: OnceLock<Running>,
     history: history::History,
+    /// Runs the commands for an incident, which must not queue behind those that need no authorization.
+    control: Worker,
     /// Why `/livez` fails.
     stuck: Mutex<Option<&'static str>>,
     /// Held while `/readyz` queries the core, so that a stuck core blocks one thread at most.
@@ -147,6 +152,28 @@ struct Shared {
 }
 
 impl Shared {
+    fn config(&self) -> Arc<Config> {
+        self.running.get().map_or_else(|| self.settings.at_start.clone(), |running| running.driver.live.config())
+    }
+
+    fn policy(&self) -> Arc<Policy> {
+        logins::with_super_digest(&self.settings.policy, &self.config())
+    }
+
+    /// For `system_properties`.
+    fn properties(&self) -> Vec<(String, String)> {
+        let mut properties = self.config().shown_properties();
+        properties.extend(query::process_properties());
+        properties.sort();
+        properties
+    }
+
+    /// The server, if it can authorize a command without a quorum. Only a tree with data has the root's ACL.
+    fn with_data(&self) -> Result<&Running, &'static str> {
+        let loaded = self.running.get().filter(|running| running.driver.tree.read(Tree::zxid).0 > 0);
+        self.serving().or(loaded).ok_or("this server has no data yet, so it cannot authorize the command")
+    }
+
     /// The server, if it serves.
     fn serving(&self) -> Option<&Running> {
         self.running.get().filter(|running| running.runner.is_serving())
@@ -172,6 +199,7 @@ pub struct AdminServer {
     shared: Arc<Shared>,
     address: SocketAddr,
     end: Arc<Notify>,
+    https: Option<Arc<Https>>,
 }
 
 impl AdminServer {
@@ -219,6 +247,7 @@ impl AdminServer {
             trace_mask,
             running: OnceLock::new(),
             history: history::History::default(),
+            control: Worker::new("admin-control"),
             stuck: Mutex::default(),
             readiness: Arc::default(),
         });
@@ -227,14 +256,14 @@ impl AdminServer {
             .enable_all()
             .build()
             .map_err(|error| ServerError::System { what: "runtime", error })?;
-        let (serving, ending) = (shared.clone(), end.clone());
+        let (serving, ending, tls) = (shared.clone(), end.clone(), https.clone());
         let limits = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
         thread("admin".into(), move || {
             let idle = serving.settings.idle;
             let routes = routes::router(serving.clone());
             runtime.block_on(async {
                 tokio::select! {
-                    () = connection::accept(listener, limits, idle, routes, https) => {}
+                    () = connection::accept(listener, limits, idle, routes, tls) => {}
                     () = liveness::watch(serving.clone()) => {}
                     () = history::record(serving) => {}
                     () = ending.notified() => {}
@@ -243,7 +272,7 @@ impl AdminServer {
             runtime.shutdown_background();
         })?;
         tracing::info!(%address, url = config.admin_command_url, "admin server started");
-        Ok(Some(AdminServer { shared, address, end }))
+        Ok(Some(AdminServer { shared, address, end, https }))
     }
 
     /// The bound address.
@@ -257,6 +286,9 @@ impl AdminServer {
         let endpoint =
             AdminEndpoint { address: self.address, command_url: command_url.clone(), accepts_http, accepts_https };
         running.runner.admin.get_or_init(|| endpoint);
+        if let Some(https) = &self.https {
+            https.register(&running.driver.live, running.driver.member_stores.get());
+        }
         assert!(self.shared.running.set(running).is_ok(), "a process loads its server once");
     }
 }
@@ -271,9 +303,6 @@ impl Settings {
     fn new(config: &Config, policy: Arc<Policy>) -> Self {
         let millis = |ms: i32| u64::try_from(ms).unwrap_or(0);
         let interval = Duration::from_millis(millis(config.admin_rate_limiter_interval_ms));
-        let mut properties = config.shown_properties();
-        properties.extend(query::process_properties());
-        properties.sort();
         let url = config.admin_command_url.trim_end_matches('/');
         Settings {
             policy,
@@ -296,7 +325,7 @@ impl Settings {
             // snapshots more often than every five minutes.
             snapshots: restore::Rate::new(interval / 1_000),
             restores: restore::Rate::new(interval),
-            properties,
+            at_start: Arc::new(config.clone()),
         }
     }
 }

@@ -6,12 +6,12 @@ mod sockets;
 
 use super::client_port::Listeners;
 use super::over_limit;
+use super::reload::ClientSettings;
 use super::secure_port::SecurePort;
 use crate::member::Input;
 use crate::os::platform::{self, Memory};
 use crate::policy::throttle::LogLimiter;
-use crate::reactor::{CloseReason, ITERATION_WORK, Linearizable, Number, Reactor, Settings};
-use crate::security::auth::Policy;
+use crate::reactor::{CloseReason, ITERATION_WORK, Linearizable, Number, Reactor};
 use crate::server::admin::command_runner::{CommandRunner, Viewer};
 use crate::server::driver::Arrival;
 use crate::server::driver::Driver;
@@ -66,16 +66,10 @@ pub struct ReactorShared {
     pub runner: Arc<CommandRunner>,
     /// `clientTcpKeepAlive`.
     pub keep_alive: bool,
-    /// `setWatches.maxBytes`.
-    pub set_watches_max: usize,
+    pub settings: Arc<ClientSettings>,
     /// `linearizableReads.prefixes`.
     pub linearizable: Linearizable,
-    /// Whether `stmk` is in the whitelist.
-    pub reads_trace_mask: bool,
-    /// `oversizeRequest.reply`.
-    pub answers_oversize: bool,
     pub keeper: Option<crate::reactor::keeper::Extensions>,
-    pub multi_read: crate::reactor::MultiReadLimits,
     /// `watchCatchUp.skipReceived`.
     pub skips_received: bool,
     /// Whether `KeyAuthenticationProvider` is configured.
@@ -105,7 +99,7 @@ impl ReactorShared {
         let from = peer.ip();
         let permit = PortKind::Clients
             .may_keep(socket)
-            .then(|| limits.admit(from).or_else(|| limits.admit_spare(from)))
+            .then(|| limits.admit_client(from, &self.driver.live.config()).or_else(|| limits.admit_spare(from)))
             .flatten();
         if permit.is_none() {
             self.reject(socket, peer);
@@ -187,7 +181,11 @@ struct EventLoop {
     maybe_heavy: tokio::sync::Mutex<()>,
     /// Connections that have turned out to be heavy since `maybe_heavy` last yielded, or since the last sweep.
     newly_heavy: Cell<usize>,
-    policy: Arc<Policy>,
+    /// When [`EventLoop::resume_paced`] wakes up by itself, and how it is woken earlier.
+    pacing_ms: Cell<Option<i64>>,
+    pacing_changed: Notify,
+    /// Wakes [`EventLoop::unstall`] after queries, one of which may have been a reload.
+    queried: Notify,
     /// Four-letter words that the tasks of their connections have not picked up yet.
     pending_words: RefCell<HashMap<Number, Word>>,
 }
@@ -197,22 +195,17 @@ type Word = ([u8; 4], Vec<u8>);
 
 /// Runs a reactor on this thread until the process ends. The reactor that gets `listeners` also accepts and distributes
 /// connections.
-pub fn run(
-    id: usize,
-    shared: Arc<ReactorShared>,
-    settings: Arc<Settings>,
-    listeners: Option<Listeners>,
-) -> io::Result<()> {
+pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
-    let (throttle, policy) = (settings.throttle, settings.policy.clone());
-    let mut reactor = Reactor::new(id as u16, settings);
+    let live = shared.settings.current();
+    let mut reactor = Reactor::new(id as u16, live.settings.clone());
+    reactor.configure(&live);
     reactor.share_limits(shared.driver.mailboxes.len(), Memory::of_this_process().limit);
-    (reactor.set_watches_max, reactor.is_scheduled) = (shared.set_watches_max, true);
-    reactor.reads_trace_mask = shared.reads_trace_mask;
+    reactor.is_scheduled = true;
+    reactor.limit_hits = shared.driver.closes.limit_hits.clone();
     reactor.linearizable = shared.linearizable.clone();
-    reactor.answers_oversize = shared.answers_oversize;
     reactor.keeper = shared.keeper.clone();
-    (reactor.multi_read, reactor.has_key_scheme) = (shared.multi_read, shared.has_key_scheme);
+    reactor.has_key_scheme = shared.has_key_scheme;
     reactor.skips_received = shared.skips_received;
     let sockets = RefCell::new(Sockets::new(id, shared.driver.clone(), reactor));
     let event_loop = Rc::new(EventLoop {
@@ -224,7 +217,9 @@ pub fn run(
         slice_began: Cell::new(0),
         maybe_heavy: Default::default(),
         newly_heavy: Cell::new(0),
-        policy,
+        pacing_ms: Cell::new(None),
+        pacing_changed: Notify::new(),
+        queried: Notify::new(),
         pending_words: RefCell::default(),
     });
     runtime.block_on(async move {
@@ -235,10 +230,8 @@ pub fn run(
         if let Some(listeners) = listeners {
             spawn_local(event_loop.clone().listen(listeners));
         }
-        if throttle.max_requests > 0 {
-            let stall = Duration::from_millis(u64::try_from(throttle.stall_time_ms).unwrap_or(1).max(1));
-            spawn_local(event_loop.clone().unstall(stall));
-        }
+        spawn_local(event_loop.clone().unstall());
+        spawn_local(event_loop.clone().resume_paced());
         // In a task of its own: the runtime polls the sockets before it resumes this future, which would delay the
         // reply to an inline write by a system call.
         spawn_local(event_loop.serve_mailbox()).await.map_err(io::Error::other)
@@ -264,6 +257,9 @@ impl EventLoop {
     fn run<R>(self: &Rc<Self>, steps: impl FnOnce(&mut Sockets) -> R) -> R {
         let mut sockets = self.sockets();
         let result = steps(&mut sockets);
+        if sockets.reactor.pacing_deadline() != self.pacing_ms.get() {
+            self.pacing_changed.notify_one();
+        }
         if !sockets.effects.submissions.is_empty() {
             self.submissions_pending.notify_one();
         }
@@ -326,6 +322,9 @@ impl EventLoop {
                     }
                 }
             }
+            if !queries.is_empty() {
+                self.queried.notify_one();
+            }
             let is_busy = self.run(|sockets| {
                 let before = sockets.reactor.work_done();
                 sockets.step(None);
@@ -375,12 +374,33 @@ impl EventLoop {
     }
 
     /// Retries the requests that the request throttle has stalled (`request_throttle_stall_time`).
-    async fn unstall(self: Rc<Self>, stall: Duration) {
+    async fn unstall(self: Rc<Self>) {
         loop {
-            tokio::time::sleep(stall).await;
+            let throttle = self.sockets().reactor.settings().throttle;
+            if throttle.max_requests <= 0 {
+                self.queried.notified().await;
+                continue;
+            }
+
+            tokio::time::sleep(Duration::from_millis(throttle.stall_time_ms.max(1).unsigned_abs())).await;
             self.run(|sockets| {
                 sockets.reactor.stalled().into_iter().for_each(|number| sockets.step(Some((number, &[]))))
             });
+        }
+    }
+
+    /// Resumes the requests that a rate limit has delayed.
+    async fn resume_paced(self: Rc<Self>) {
+        let clock = self.shared.driver.clock;
+        loop {
+            self.sockets().resume_paced(clock.now_ms());
+            self.pacing_ms.set(self.sockets().reactor.pacing_deadline());
+
+            let changed = self.pacing_changed.notified();
+            match self.pacing_ms.get() {
+                Some(due_ms) => drop(tokio::time::timeout(clock.until(due_ms), changed).await),
+                None => changed.await,
+            }
         }
     }
 
@@ -554,7 +574,8 @@ impl EventLoop {
         let caller =
             self.sockets().reactor.connection(number).map(|caller| (caller.is_secure(), caller.identities().to_vec()));
         let Some((secure, identities)) = caller else { return };
-        let viewer = Viewer { policy: self.policy.clone(), identities, may_connect: true };
+        let policy = self.sockets().reactor.settings().policy.clone();
+        let viewer = Viewer { policy, identities, may_connect: true };
         for chunk in self.shared.runner.answer(word, &argument, secure, viewer).await.map_while(Result::ok) {
             if let Some(output) = self.sockets().reactor.output(number) {
                 output.end().extend_from_slice(&chunk);

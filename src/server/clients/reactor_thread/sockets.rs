@@ -204,6 +204,13 @@ impl Sockets {
         self.flush_and_close();
     }
 
+    /// Wakes the connections whose turn in a rate limit has come.
+    pub fn resume_paced(&mut self, now_ms: i64) {
+        let mut turn = Turn::default();
+        self.reactor.resume_paced(now_ms, &mut turn);
+        turn.flush.iter().filter_map(|number| self.slots.get(number)).for_each(Slot::wake);
+    }
+
     /// Submits the collected requests and the packets of peers. For a sole client, this thread also writes the log.
     pub fn submit(&mut self) {
         let is_sole_client = self.driver.clock.now_ms() - self.last_sender.1 >= SOLE_CLIENT_MS;

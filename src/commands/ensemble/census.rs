@@ -1,0 +1,104 @@
+//! Collects the sessions of all members whose admin servers can list them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::admin::{control_url, send};
+use super::{Failure, Target, invalid, refused};
+use crate::commands::http::AdminUrl;
+use crate::survey::{Session, SessionListing, Status};
+
+/// Admin servers that the members do not report, or not as they are reached.
+#[derive(Debug, clap::Args)]
+#[command(about = None, long_about = None)]
+pub(super) struct AdminArgs {
+    /// A member's admin server, if it is not reached at the port that it reports. May be repeated; a standalone server
+    /// has the id 0
+    #[arg(long, value_name = "ID=[https://]HOST:PORT", value_parser = member_and_url)]
+    admin: Vec<(i64, AdminUrl)>,
+}
+
+fn member_and_url(text: &str) -> Result<(i64, AdminUrl), String> {
+    let parsed = text.split_once('=').and_then(|(id, url)| Some((id.parse().ok()?, AdminUrl::parse(url))));
+    parsed.ok_or_else(|| "expected a member's id and its admin server, such as 1=localhost:8080".into())
+}
+
+pub(super) struct Census<'a> {
+    target: &'a Target,
+    pub status: Status,
+    /// The members that have answered every request.
+    pub urls: BTreeMap<i64, AdminUrl>,
+    /// Why each other member is left out.
+    pub left_out: BTreeMap<i64, String>,
+    pub sessions: BTreeMap<String, Session>,
+    pub blocked: BTreeSet<String>,
+}
+
+impl<'a> Census<'a> {
+    /// Finds the members. It has no sessions yet.
+    pub fn new(target: &'a Target, args: &AdminArgs) -> Result<Self, Failure> {
+        let status = target.status()?;
+        if let Some((id, _)) = args.admin.iter().find(|(id, _)| status.members.iter().all(|member| member.id != *id)) {
+            return Err(invalid(format!("--admin: server.{id} is not a member")));
+        }
+
+        let mut urls = BTreeMap::from_iter(args.admin.clone());
+        let mut left_out = BTreeMap::new();
+        for member in status.members.iter().filter(|member| args.admin.iter().all(|(id, _)| *id != member.id)) {
+            match control_url(member, target) {
+                Ok(url) => _ = urls.insert(member.id, url),
+                Err(why) => _ = left_out.insert(member.id, why.replace("--admin ", &format!("--admin {}=", member.id))),
+            }
+        }
+        Ok(Census { target, status, urls, left_out, sessions: BTreeMap::new(), blocked: BTreeSet::new() })
+    }
+
+    pub fn send(&self, member: i64, method: &str, command: &str) -> Result<Value, Failure> {
+        let url = self.urls.get(&member).ok_or_else(|| refused(self.notes().join("; ")))?;
+        send(self.target, url, method, command)
+    }
+
+    /// Runs a command on all members, and leaves out those on which it fails. Fails if none remains.
+    pub fn send_to_all(&mut self, method: &str, command: &str) -> Result<Vec<Value>, Failure> {
+        let mut responses = Vec::new();
+        for member in Vec::from_iter(self.urls.keys().copied()) {
+            match self.send(member, method, command) {
+                Ok(fields) => responses.push(fields),
+                Err(failure) => {
+                    self.urls.remove(&member);
+                    self.left_out.insert(member, failure.text);
+                }
+            }
+        }
+        if responses.is_empty() { Err(refused(self.notes().join("; "))) } else { Ok(responses) }
+    }
+
+    /// Adds the sessions that the admin command `sessions` lists with this query.
+    pub fn count(&mut self, query: &str) -> Result<(), Failure> {
+        for fields in self.send_to_all("GET", &format!("sessions{query}"))? {
+            let listing: SessionListing = serde_json::from_value(fields).map_err(|error| invalid(error.to_string()))?;
+            self.blocked.extend(listing.blocked);
+
+            // A member may still have the connection that a client has left.
+            let rank = |session: &Session| (session.member.is_none(), session.connected_ms);
+            for session in listing.sessions {
+                if self.sessions.get(&session.id).is_none_or(|known| rank(&session) < rank(known)) {
+                    self.sessions.insert(session.id.clone(), session);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The members that can be asked: the leader first, then the healthy ones.
+    pub fn best_first(&self) -> Vec<i64> {
+        let mut members = Vec::from_iter(self.urls.keys().copied());
+        members.sort_by_key(|id| (self.status.leader != Some(*id), !self.status.is_healthy(*id)));
+        members
+    }
+
+    pub fn notes(&self) -> Vec<String> {
+        self.left_out.iter().map(|(id, why)| format!("server.{id} is left out: {why}")).collect()
+    }
+}

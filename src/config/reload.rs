@@ -1,0 +1,220 @@
+//! Which keys a running server can take from a changed zoo.cfg, and what has changed in that file. `server::live`
+//! applies the result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::error::{ConfigError, Loudness};
+use super::families::{AUTH_PROVIDER, SUPER_USER};
+use super::keys::{Applies, Entry, Key, Source, copy_property};
+use super::load::{DEFAULT_IS_USED, PURGE_INTERVAL_MS};
+use super::properties::Properties;
+use super::servers::Ensemble;
+use super::system::SystemProperties;
+use super::table::{Config, ENTRIES, name};
+use super::value::Reading;
+
+const RELOADABLE: &[&str] = &[
+    name::max_client_cnxns,
+    name::max_cnxns,
+    name::global_outstanding_limit,
+    name::large_request_threshold,
+    name::large_request_max_bytes,
+    name::enforce_quota,
+    name::memory_budget_mb,
+    name::disk_budget_mb,
+    name::disk_reserve_mb,
+    name::blocked_clients,
+    name::set_watches_max_bytes,
+    name::oversize_request_reply,
+    name::throttled_op_wait_time_ms,
+    name::autopurge_snap_retain_count,
+    name::autopurge_purge_interval_hours,
+    name::super_digest,
+    name::sasl_super_password,
+    name::four_letter_word_whitelist,
+    name::slow_request_threshold_ms,
+];
+/// So is every key whose name contains one of these.
+const RELOADABLE_GROUPS: &[&str] =
+    &["requestRate.", "multiRead.", "_throttle_", "request_stale_", "keyStore.", "trustStore."];
+
+/// With `reconfigEnabled`, the server itself rewrites these keys and the server lines.
+const REWRITTEN: &[&str] = &[
+    name::dynamic_config_file,
+    name::peer_type,
+    name::client_port,
+    name::client_port_address,
+    name::secure_client_port,
+    name::secure_client_port_address,
+];
+
+impl Key {
+    /// Whether `oxkeeper reload` applies a new value.
+    pub(crate) fn is_reloadable(&self) -> bool {
+        let is_listed =
+            RELOADABLE.contains(&self.name) || RELOADABLE_GROUPS.iter().any(|part| self.name.contains(part));
+        is_listed && self.applies == Applies::Now
+    }
+}
+
+/// A key with another value. Secrets are shown as `***`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Change {
+    pub key: String,
+    pub from: String,
+    pub to: String,
+}
+
+/// What a reload has done.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReloadReport {
+    pub changed: Vec<Change>,
+    /// The other files that had changed: stores and JAAS sections.
+    pub reloaded: Vec<String>,
+    /// The other keys that differ from those of the server's start.
+    pub needs_restart: Vec<Change>,
+    pub warnings: Vec<String>,
+}
+
+/// The configuration file of a running server.
+pub(crate) struct ConfigFile {
+    system: SystemProperties,
+    at_start: Config,
+    /// As the last successful reload has read it.
+    latest: Config,
+}
+
+impl ConfigFile {
+    pub(crate) fn new(config: &Config, system: &SystemProperties) -> Self {
+        ConfigFile { system: system.clone(), at_start: config.clone(), latest: config.clone() }
+    }
+
+    /// Reads the file again. A start replaces some invalid values by their defaults, as Java does. Here a new one is an
+    /// error, because a typing error would remove a limit.
+    pub(crate) fn read(&self) -> Result<(Config, ReloadReport), ConfigError> {
+        let Some(path) = &self.at_start.more.file else { return Ok((self.latest.clone(), ReloadReport::default())) };
+        let config = Config::load(path, &self.system)?;
+
+        let mut report = ReloadReport::default();
+        for note in config.more.notes.iter().filter(|note| note.loudness >= Loudness::Warn) {
+            if self.latest.more.notes.iter().any(|old| old.key == note.key && old.text == note.text) {
+                continue;
+            }
+            if let Some((key, why)) = note.key.as_ref().zip(note.text.strip_suffix(DEFAULT_IS_USED)) {
+                return Err(ConfigError::key(key, why).at_line(note.line).in_file(path));
+            }
+            report.warnings.push(note.to_string());
+        }
+
+        let is_reloadable = |key: &str| Entry::find(key).is_some_and(|entry| entry.key.is_reloadable());
+        let is_rewritten =
+            |key: &str| self.at_start.reconfig_enabled && (REWRITTEN.contains(&key) || Ensemble::owns(key));
+        report.changed = changes(&self.latest, &config, is_reloadable);
+        report.needs_restart =
+            changes(&self.at_start, &config, |key| has_effect(key) && !is_reloadable(key) && !is_rewritten(key));
+        Ok((config, report))
+    }
+
+    /// The result of [`ConfigFile::read`] has been applied.
+    pub(crate) fn accept(&mut self, config: Config) {
+        self.latest = config;
+    }
+}
+
+fn has_effect(key: &str) -> bool {
+    match Entry::find(key) {
+        Some(entry) => entry.key.applies == Applies::Now && entry.key.source != Source::SystemOnly,
+        None => Ensemble::owns(key) || key.starts_with(AUTH_PROVIDER.prefix) || key.starts_with(SUPER_USER.prefix),
+    }
+}
+
+fn lines(config: &Config) -> BTreeMap<String, String> {
+    let properties = config.more.text.as_ref().and_then(|text| Properties::parse(text.expose().as_bytes()).ok());
+    properties.unwrap_or_default().entries.into_iter().map(|line| (line.key, line.value)).collect()
+}
+
+fn changes(old: &Config, new: &Config, is_wanted: impl Fn(&str) -> bool) -> Vec<Change> {
+    let versions = [old, new].map(|config| (config, lines(config)));
+    let keys = BTreeSet::from_iter(versions.iter().flat_map(|(_, lines)| lines.keys()));
+
+    let change = |key: &String| {
+        let entry = Entry::find(key);
+        let effective = |config| entry.map(|entry| (entry.text)(config)).unwrap_or_default();
+        let values =
+            versions.each_ref().map(|(config, lines)| lines.get(key).cloned().unwrap_or_else(|| effective(config)));
+        if values[0] == values[1] {
+            return None;
+        }
+
+        let is_secret = entry.is_some_and(|entry| entry.key.reading == Reading::Secret);
+        let [from, to] = if is_secret { [old, new].map(effective) } else { values };
+        Some(Change { key: key.clone(), from, to })
+    };
+    keys.into_iter().filter(|key| is_wanted(key)).filter_map(change).collect()
+}
+
+impl Config {
+    /// This configuration, with the reloadable keys of `new`.
+    pub(crate) fn reloaded_from(&self, new: &Config) -> Config {
+        let mut merged = self.clone();
+        copy_property(&mut merged, new, PURGE_INTERVAL_MS);
+
+        for entry in ENTRIES.iter().filter(|entry| entry.key.is_reloadable()) {
+            (entry.copy)(&mut merged, new);
+            merged.more.origins.remove(entry.key.name);
+            merged.more.origins.extend(new.more.origins.get_key_value(entry.key.name));
+        }
+        merged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The configuration and the report after the lines of a file have changed.
+    fn reload(before: &str, after: &str) -> Result<(Config, ReloadReport), ConfigError> {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("zoo.cfg");
+        let write = |lines| std::fs::write(&path, format!("dataDir=/nowhere\n{lines}")).unwrap();
+        let system = SystemProperties::of([("zookeeper.multiRead.maxOps", "7")]);
+
+        write(before);
+        let running = Config::load(&path, &system).unwrap();
+        write(after);
+        ConfigFile::new(&running, &system).read().map(|(new, report)| (running.reloaded_from(&new), report))
+    }
+
+    fn shown(changes: &[Change]) -> Vec<String> {
+        changes.iter().map(|Change { key, from, to }| format!("{key} {from} {to}")).collect()
+    }
+
+    #[test]
+    fn only_reloadable_keys_change_and_a_removed_line_restores_the_property() {
+        let before = "multiRead.maxOps=1\nautopurge.purgeInterval=30m\nssl.keyStore.password=old";
+        let after = "maxClientCnxns=60\ntickTime=1\nautopurge.purgeInterval=20m\nssl.keyStore.password=new";
+        let (config, report) = reload(before, after).unwrap();
+
+        assert_eq!(
+            shown(&report.changed),
+            ["autopurge.purgeInterval 30m 20m", "multiRead.maxOps 1 7", "ssl.keyStore.password *** ***"]
+        );
+        assert_eq!(shown(&report.needs_restart), ["tickTime 3000 1"]);
+        assert_eq!(
+            (config.tick_time_ms, config.multi_read_max_ops(), config.purge_interval().as_secs()),
+            (3000, 7, 1200)
+        );
+    }
+
+    #[test]
+    fn a_new_mistake_names_its_line_and_an_old_one_is_no_obstacle() {
+        for line in ["memoryBudgetInMb=6O", "maxClientCnxns=many", "requestRate.prefixes=/a", "blockedClients=bob"] {
+            assert_eq!(reload("", line).unwrap_err().line, Some(2), "{line}");
+        }
+        assert_eq!(reload("memoryBudgetInMb=6O", "maxCnxns=5\nmemoryBudgetInMb=6O").unwrap().0.max_cnxns, 5);
+        assert_eq!(reload("", "maxCnxn=5").unwrap().1.warnings.len(), 1);
+    }
+}

@@ -1,0 +1,133 @@
+//! What an operator changes on a running reactor: rates, blocks and bars.
+
+use super::*;
+use crate::policy::guard::{ClientPattern, PrefixRates};
+use crate::reactor::{Bar, CloseReason, LiveSettings, MultiReadLimits};
+
+const OK: ErrorCode = ErrorCode::OK;
+
+impl World {
+    fn reload(&mut self, per_second: u32, delays: bool) {
+        let prefix_rates = Arc::new(PrefixRates::new([("/".to_owned(), per_second)]));
+        let settings = Arc::new(crate::reactor::Settings { prefix_rates, ..self.reactors[0].settings().clone() });
+        self.reactors[0].configure(&LiveSettings {
+            settings,
+            set_watches_max: 0,
+            answers_oversize: false,
+            multi_read: MultiReadLimits::DEFAULT,
+            reads_trace_mask: true,
+            delays,
+            blocked: Vec::new(),
+        });
+    }
+
+    /// Lets time pass as the driver does.
+    fn pace(&mut self, ms: i64) {
+        self.advance(ms);
+        let mut turn = Turn::default();
+        self.reactors[0].resume_paced(self.now_ms, &mut turn);
+        for number in turn.flush {
+            assert!(self.reactors[0].can_resume(number, 0));
+            self.turn(0, Some((number, &[])));
+        }
+    }
+
+    fn flood(&mut self, client: Client) {
+        (1..=50).for_each(|xid| self.get(client, xid, "/", false));
+    }
+
+    fn reason_of(&self, client: Client) -> Option<CloseReason> {
+        Some(self.reactors[0].connection(client.number)?.close_reason()?.0)
+    }
+}
+
+#[test]
+fn a_delaying_rate_refuses_nothing_and_its_connections_take_turns() {
+    let mut world = World::new();
+    let [busy, quiet] = [0, 0].map(|reactor| world.connect(reactor));
+    world.reload(10, true);
+
+    world.flood(busy);
+    world.get(quiet, 1, "/", false);
+    assert_eq!((world.results(busy).len(), world.results(quiet).len()), (10, 0));
+
+    (0..2).for_each(|_| world.pace(100));
+    assert_eq!((world.results(busy), world.results(quiet)), (vec![(11, OK)], vec![(1, OK)]));
+
+    world.reload(1_000, true);
+    world.pace(0);
+    assert_eq!(world.results(busy), Vec::from_iter((12..=50).map(|xid| (xid, OK))));
+}
+
+#[test]
+fn a_lock_is_released_at_once_above_any_rate() {
+    for delays in [false, true] {
+        let mut world = World::new();
+        let [busy, owner] = [0, 0].map(|reactor| world.connect(reactor));
+        world.create(owner, 1, "/lock", 1);
+        world.settle();
+        world.reload(10, delays);
+        world.flood(busy);
+
+        world.send(owner, 2, OpCode::DELETE, &PathVersionRequest { path: Some("/lock".into()), version: -1 });
+        world.settle();
+        assert_eq!(world.results(owner), [(1, OK), (2, OK)]);
+    }
+}
+
+#[test]
+fn a_client_that_leaves_neither_bypasses_the_rate_nor_keeps_its_place() {
+    let mut world = World::new();
+    let [gone, quiet] = [0, 0].map(|reactor| world.connect(reactor));
+    world.reload(1, true);
+    world.get(gone, 1, "/", false);
+    world.create(gone, 2, "/late", 0);
+
+    world.reactors[0].left(gone.number);
+    world.turn(0, Some((gone.number, &[])));
+    world.reactors[0].closed(gone.number);
+    world.get(quiet, 1, "/late", false);
+    world.settle();
+    world.pace(1_000);
+
+    assert_eq!(world.results(quiet), [(1, ErrorCode::NO_NODE)]);
+}
+
+#[test]
+fn a_block_closes_and_refuses_only_its_identity() {
+    let mut world = World::new();
+    let log_in = |world: &mut World, login: &str| {
+        let client = world.connect(0);
+        world.send(
+            client,
+            -4,
+            OpCode::AUTH,
+            &AuthPacket { kind: 0, scheme: Some("digest".into()), auth: Some(login.as_bytes()) },
+        );
+        (client, world.results(client)[0].1)
+    };
+    let [(bob, _), (eve, _)] = ["bob:x", "eve:x"].map(|login| log_in(&mut world, login));
+    let pattern = ClientPattern::parse("digest:eve").unwrap();
+
+    world.reactors[0].exclusions.block(pattern.clone());
+    world.reactors[0].enforce_limits(0, 0, &mut Turn::default());
+    assert_eq!([bob, eve].map(|client| world.reason_of(client)), [None, Some(CloseReason::Blocked)]);
+    assert_eq!(["bob:x", "eve:x"].map(|login| log_in(&mut world, login).1), [OK, ErrorCode::AUTH_FAILED]);
+
+    world.reactors[0].exclusions.unblock(&pattern);
+    assert_eq!(log_in(&mut world, "eve:x").1, OK);
+}
+
+#[test]
+fn a_barred_session_gets_no_response_until_the_bar_ends() {
+    let mut world = World::new();
+    let client = world.connect(0);
+    let session = world.session(client);
+    world.reactors[0].exclusions.bar(session, Bar { reason: CloseReason::Rebalanced, until_ms: 500 });
+
+    let (refused, response) = world.handshake(session, Some(false));
+    assert!(world.is_closed(refused) && response.is_empty());
+
+    world.advance(500);
+    assert_eq!(session_of(&world.handshake(session, Some(false)).1), session);
+}

@@ -1,0 +1,78 @@
+//! The local socket through which `oxkeeper reload --pid` reaches a server. The kernel identifies both ends, so a service
+//! manager needs neither the admin port nor a password. Unlike a signal, it returns the result.
+
+use super::platform;
+use std::io;
+use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+/// How long a caller may take to send its one byte, and to read the response.
+const CALLER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_BYTES_MAX: u64 = 16 << 20;
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// An abstract address, which leaves no file behind.
+fn address(pid: u32) -> io::Result<SocketAddr> {
+    let address = platform::unix_address(format!("@oxkeeper/{pid}/reload").as_ref())?;
+    match address.as_pathname() {
+        None => Ok(address),
+        Some(_) => Err(io::Error::new(io::ErrorKind::Unsupported, "this needs Linux")),
+    }
+}
+
+fn runtime() -> io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
+/// Serves root and this process's user on a new thread. `reload` gets the user id, and whether the reload is forced.
+pub(crate) fn serve(reload: impl Fn(u32, bool) -> String + Send + Sync + 'static) -> io::Result<()> {
+    let listener = UnixListener::bind_addr(&address(std::process::id())?)?;
+    listener.set_nonblocking(true)?;
+
+    let accept = async move {
+        let listener = tokio::net::UnixListener::from_std(listener)?;
+        loop {
+            match listener.accept().await {
+                // The caller reports a failed exchange.
+                Ok((caller, _)) => drop(answer(caller, &reload).await),
+                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+            }
+        }
+    };
+    std::thread::Builder::new()
+        .name("reload".into())
+        .spawn(move || -> io::Result<()> { runtime()?.block_on(accept) })
+        .map(drop)
+}
+
+async fn answer(mut caller: tokio::net::UnixStream, reload: &impl Fn(u32, bool) -> String) -> io::Result<()> {
+    let user = caller.peer_cred()?.uid();
+    if user != 0 && user != rustix::process::geteuid().as_raw() {
+        return Ok(());
+    }
+
+    let is_forced = timeout(CALLER_TIMEOUT, caller.read_u8()).await?? == 1;
+    let response = reload(user, is_forced);
+    timeout(CALLER_TIMEOUT, caller.write_all(response.as_bytes())).await?
+}
+
+/// Asks the server with this process id to reload, and returns its response.
+pub(crate) fn request(pid: u32, is_forced: bool) -> io::Result<String> {
+    let server = UnixStream::connect_addr(&address(pid)?)?;
+    server.set_nonblocking(true)?;
+
+    runtime()?.block_on(async {
+        let mut server = tokio::net::UnixStream::from_std(server)?;
+        if server.peer_cred()?.pid() != i32::try_from(pid).ok() {
+            return Err(io::Error::other("another process has its socket"));
+        }
+
+        server.write_u8(is_forced.into()).await?;
+        let mut response = String::new();
+        timeout(RESPONSE_TIMEOUT, server.take(RESPONSE_BYTES_MAX).read_to_string(&mut response)).await??;
+        Ok(response)
+    })
+}

@@ -1,0 +1,111 @@
+//! The reloadable settings of the reactors: limits, rates, blocks and logins.
+
+use super::reactor_settings;
+use crate::config::{Config, LoginModule};
+use crate::os::platform::Memory;
+use crate::policy::guard::ClientPattern;
+use crate::reactor::{LiveSettings, MultiReadLimits, Settings};
+use crate::security::auth::sasl::Logins;
+use crate::security::{jaas, logins};
+use crate::server::driver::Driver;
+use crate::server::live::{Part, Reload};
+use crate::server::locked;
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+/// How long a reload waits for a reactor that is writing to a stalled disk. It switches afterwards in any case.
+const REACTOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(in crate::server) struct ClientSettings {
+    driver: Arc<Driver>,
+    current: Mutex<LiveSettings>,
+    /// Only for reporting a change.
+    jaas_section: Mutex<Option<Vec<LoginModule>>>,
+}
+
+fn live_settings(config: &Config, settings: Settings) -> LiveSettings {
+    LiveSettings {
+        settings: Arc::new(settings),
+        set_watches_max: usize::try_from(config.set_watches_max_bytes()).unwrap_or(0),
+        answers_oversize: config.oversize_request_reply(),
+        multi_read: MultiReadLimits::new(config.multi_read_max_ops().into(), config.multi_read_max_response_bytes()),
+        reads_trace_mask: config.four_letter_word_allowed("stmk"),
+        delays: config.request_rate_delay(),
+        // Loading the configuration has checked the list.
+        blocked: ClientPattern::parse_list(&config.blocked_clients()).unwrap_or_default(),
+    }
+}
+
+fn rate_keys(config: &Config) -> (i32, &[String], &[String], bool) {
+    (
+        config.request_rate_per_identity,
+        &config.request_rate_identities,
+        &config.request_rate_prefixes,
+        config.request_rate_delay(),
+    )
+}
+
+impl ClientSettings {
+    pub fn new(config: &Config, settings: Settings, driver: &Arc<Driver>) -> Arc<Self> {
+        let this = Arc::new(ClientSettings {
+            driver: driver.clone(),
+            current: Mutex::new(live_settings(config, settings)),
+            jaas_section: Mutex::new(jaas::section(config, &config.sasl_server_config).unwrap_or_default()),
+        });
+        driver.live.register(&this);
+        this
+    }
+
+    pub fn current(&self) -> LiveSettings {
+        locked(&self.current).clone()
+    }
+
+    fn switch(&self, new: &LiveSettings) {
+        *locked(&self.current) = new.clone();
+
+        let memory = Memory::of_this_process().limit;
+        let (sender, done) = mpsc::channel::<()>();
+        for (mailbox, sender) in self.driver.mailboxes.iter().zip(std::iter::repeat(sender)) {
+            let new = new.clone();
+            mailbox.query(Box::new(move |reactor| {
+                reactor.configure(&new);
+                reactor.raise_memory(memory);
+                drop(sender);
+            }));
+        }
+        let _ = done.recv_timeout(REACTOR_TIMEOUT);
+    }
+}
+
+impl Part for ClientSettings {
+    fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
+        let (config, old) = (&*reload.config, self.current().settings);
+        let name = &config.sasl_server_config;
+
+        let section = jaas::section(config, name)?;
+        let logins = section.as_ref().map_or(Ok(None), |_| logins::of_clients(config)).map_err(|error| error.0)?;
+        let has_users = |logins: &Option<Arc<Logins>>| logins.as_ref().is_some_and(|it| it.has_users());
+        if has_users(&old.sasl) && !has_users(&logins) {
+            return Err(format!("the JAAS file has no section {name} with a user, so no client could log in"));
+        }
+        if section != *locked(&self.jaas_section) {
+            reload.report.reloaded.push(format!("the JAAS section {name}"));
+        }
+
+        let security = (logins::with_super_digest(&old.policy, config), logins);
+        let mut settings = reactor_settings(config, old.field_max, security, old.budget.clone(), &self.driver);
+        settings.large = Arc::new(old.large.with_limits_of(&settings.large));
+        // New buckets would allow another burst.
+        if rate_keys(config) == rate_keys(&reload.before) {
+            settings.rates = old.rates.clone();
+            settings.prefix_rates = old.prefix_rates.clone();
+        }
+
+        let new = live_settings(config, settings);
+        reload.on_commit(move || {
+            *locked(&self.jaas_section) = section;
+            self.switch(&new);
+        });
+        Ok(())
+    }
+}
