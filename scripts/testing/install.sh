@@ -67,6 +67,7 @@ install_required() {
         metrics) need_java zookeeper-prometheus ;;
         curator) need_java curator ;;
         pauses) need_java curator kafka ;;
+        live) need_java curator && need_openssl ;;
         calm) need_java && need_ip && { has cc || packages build-essential; } ;;
         chdb) need_java && need_venv ;;
         kazoo) need_java && need_kazoo ;;

@@ -73,7 +73,7 @@ SLOW = [
         "tls-matrix", "package", "package-lint", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems", "active-directory",
         "ensemble-long", "operations-java", "clients", "differential-long", "campaigns", "faults", "partial-failures", "upgrade",
         "saturation", "kubernetes", "docs-secured", "for-java", "hbase-kerberos", "interruptions", "runbooks", "chdb",
-        "calm", "pauses",
+        "calm", "pauses", "live",
     )),
     Step("simulation", ("toolchain",), ALONE),
     Step("fuzz", ("toolchain",), ALONE),

@@ -157,6 +157,7 @@ step_campaigns() {
 }
 step_faults() { scripts/campaign faults --minutes 4 --linearizable-reads; }
 step_calm() { only_oxkeeper; scripts/campaign calm --seed "${CALM_FROM:-0}" --plans "${CALM_PLANS:-26}"; }
+step_live() { only_oxkeeper; PYTHONPATH=compat-tests python3 -B -m unittest -v features.live.{reload,session,certificate}_test; }
 step_partial-failures() { compat-tests/stress/partial/run.sh kafka curator; }
 step_upgrade() {
     local release

@@ -20,6 +20,11 @@ case "$1" in
         compile curator "$here"
         echo "java ${JVM[*]} -Xmx128m -Dorg.slf4j.simpleLogger.defaultLogLevel=error -Dzookeeper.sasl.client=false" \
             "-cp $CACHE/classes-partial:$(classpath curator) Mutexes" ;;
+    crowd)
+        resolve curator
+        compile curator "$COMPAT/features/live"
+        echo "java ${JVM[*]} -Xmx384m -Xss256k -Dorg.slf4j.simpleLogger.defaultLogLevel=error" \
+            "-cp $CACHE/classes-live:$(classpath curator) Crowd" ;;
     slow_disk)
         program="$CACHE/slow_disk-$(sha256sum <"$here/slow_disk.c" | cut -c1-12)"
         [ -x "$program" ] || cc -O2 -Wall -pthread -o "$program" "$here/slow_disk.c"

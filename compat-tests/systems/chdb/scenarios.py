@@ -235,7 +235,10 @@ def limits(kinds):
         assert Client(clickhouse.port).get("/keeper/availability_zone") == b"zone-2"
         clickhouse.query(keeper_map("m"))
         oversize = clickhouse.attempt("INSERT INTO m SETTINGS insert_keeper_max_retries = 0 VALUES (1, repeat('x', 30000))")
-        assert "server max_request_size = 20000" in oversize.get("error", ""), oversize
+        assert "Bad arguments" in oversize.get("error", ""), oversize
+        for start in range(0, 1000, 100):
+            clickhouse.query(f"INSERT INTO m SELECT number, 'x' FROM numbers({start}, 100)")
+        assert int(clickhouse.query("SELECT count() FROM m")) == 1000, "a read above jute.maxbuffer is incomplete"
         clickhouse.query(replicated("r1"))
         # ClickHouse's own limit allows these znodes in one removeRecursive, but their deletes exceed jute.maxbuffer.
         client = Client(clickhouse.port)

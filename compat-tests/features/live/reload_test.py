@@ -1,0 +1,146 @@
+"""`oxkeeper reload`: each kind of key takes effect, and a bad file changes nothing."""
+
+import asyncio
+import re
+from pathlib import Path
+from time import monotonic
+
+from harness.connection import Connection, ZkError, four_letter_word
+from harness.ensemble import until
+from harness.programs import Program, under_test
+from harness.session import LIBRARIES, Session
+
+from .scenario import Scenario, configure, replace
+
+MODULE = "org.apache.zookeeper.server.auth.DigestLoginModule required"
+
+
+def usage(pid: int) -> dict[str, int]:
+    status = Path(f"/proc/{pid}/status").read_text()
+    fields = {name: int(re.findall(rf"{name}:\s+(\d+)", status)[0]) for name in ("RssAnon", "Threads")}
+    return {**fields, "files": len(list(Path(f"/proc/{pid}/fd").iterdir()))}
+
+
+async def can_create(connection: Connection) -> bool:
+    try:
+        await connection.create("/n", flags=3)
+    except ZkError:
+        return False
+    return True
+
+
+class Reload(Scenario):
+    async def test_limits_apply_at_once_and_status_names_them(self) -> None:
+        await self.start([under_test()])
+        client = await self.connect(1)
+
+        (report,) = await self.reload({"maxClientCnxns": 1, "memoryBudgetInMb": 1, "tickTime": 500, "4lw.commands.whitelist": "conf"})
+        self.assertEqual(report["needs_restart"], [{"key": "tickTime", "from": "2000", "to": "500"}])
+        self.assertFalse(await can_create(client))
+        with self.assertRaises(OSError):
+            await self.connect(1)
+        self.assertIn("not in the whitelist", await four_letter_word(client.address, "ruok"))
+        self.assertRegex(str((await self.ask("status", code=1))["warnings"]), "memoryBudgetInMb.*maxClientCnxns")
+
+        await self.reload({"maxClientCnxns": 0, "memoryBudgetInMb": None, "connection_throttle_tokens": 1,
+                           "connection_throttle_fill_time": 600000})
+        self.assertTrue(await can_create(client))
+        await self.connect(1)
+        with self.assertRaises(OSError):
+            await self.connect(1)
+
+    async def test_autopurge_can_be_turned_on(self) -> None:
+        await self.start([under_test()], {"snapCount": 10, "preAllocSize": 64})
+        client = await self.connect(1)
+        while len(snapshots := list(self.members[1].data.glob("version-2/snapshot.*"))) < 6:
+            await can_create(client)
+
+        async def is_purged() -> bool:
+            return sum(path.exists() for path in snapshots) <= 3
+
+        await self.reload({"autopurge.purgeInterval": 1})
+        await until("the purge", is_purged)
+
+    async def test_a_delaying_rate_slows_the_flood_and_spares_the_quiet_client(self) -> None:
+        await self.start([under_test()])
+        busy, quiet = await self.connect(1), await self.connect(1)
+        await self.reload({"requestRate.perIdentity": 200, "requestRate.delay": "true"})
+
+        began = monotonic()
+        flood = asyncio.gather(*(busy.set("/", b"x") if n % 2 else busy.get("/") for n in range(1000)))
+        await asyncio.sleep(0.5)
+        for _ in range(20):
+            await quiet.get("/")
+        self.assertFalse(flood.done(), "the quiet client waited behind the flood")
+
+        await asyncio.wait_for(flood, 10)
+        self.assertGreater(monotonic() - began, 3.9)
+
+    async def test_a_delay_beyond_the_session_timeout_costs_no_connection(self) -> None:
+        await self.start([under_test()], {"requestRate.prefixes": "/=1", "requestRate.delay": "true"})
+        sessions = [Session([self.members[1].address], 6, LIBRARIES[name]) for name in ("java", "kazoo", "go") * 4]
+        for session in sessions:
+            self.addCleanup(session.close)
+
+        await asyncio.gather(*(session.get("/") for session in sessions))
+        self.assertEqual({len(session.connections) for session in sessions}, {1})
+
+    async def test_quorum_logins_change_only_in_a_safe_order(self) -> None:
+        jaas = self.directory / "jaas.conf"
+
+        def write(accepted: str, own: str) -> None:
+            users = " ".join(f'user_{name}="{name}"' for name in accepted)
+            replace(jaas, f'QuorumServer {{ {MODULE} {users}; }}; QuorumLearner {{ {MODULE} username="{own}" password="{own}"; }};')
+
+        write("a", "a")
+        settings = {f"quorum.auth.{key}": "true" for key in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")}
+        await self.start([Program(under_test().command, (f"-Djava.security.auth.login.config={jaas}",))] * 3, settings)
+
+        write("b", "b")
+        await self.ask("reload", "--all", code=1)
+        for accepted, own in (("ab", "a"), ("ab", "b"), ("b", "b")):
+            write(accepted, own)
+            await self.reload({})
+
+        await self.members[3].stop()
+        self.members[3].start()
+        await self.ensemble.settle()
+
+    async def test_a_thousand_reloads_under_load_leak_nothing_and_are_atomic(self) -> None:
+        jaas = self.directory / "jaas.conf"
+        good_jaas = f'Server {{ {MODULE} user_app="secret"; }};'
+        replace(jaas, good_jaas)
+        await self.start([Program(under_test().command, (f"-Djava.security.auth.login.config={jaas}",))] * 3,
+                         {"reactorThreads": 2, "watchCatchUp.maxBytes": 0})
+        member = self.members[3]
+        probe = await self.connect(3)
+
+        async def work(client: Connection) -> None:
+            while True:
+                await asyncio.gather(client.set("/", b""), *(client.get("/") for _ in range(4)), asyncio.sleep(0.02))
+
+        load = [asyncio.create_task(work(await self.connect(n))) for n in (1, 2, 3, 3)]
+        applied, samples = 0, {}
+        for n in range(1000):
+            # One mistake is found while zoo.cfg is read, and the other after several parts have prepared.
+            mistake = {2: "line", 5: "JAAS"}.get(n % 6)
+            replace(jaas, "Server {" if mistake == "JAAS" else good_jaas.replace("secret", str(n)))
+            configure(member, {"maxClientCnxns": 100 + n, "diskReserveInMb": n % 2 * 10**9, "blockedClients": f"sasl:u{n}",
+                               "requestRate.perIdentity": 10000 + n, "requestRate.delay": "true",
+                               "slowRequest.threshold": "soon" if mistake == "line" else 0})
+
+            way = ("--pid", member.process.pid) if n % 4 else ("--server", self.ensemble.connect_string(3), "--response-timeout", 5)
+            said = await self.run_tool("reload", *way, code=1 if mistake else 0)
+            self.assertIn(mistake or "changed maxClientCnxns", said)
+            applied = applied if mistake else n
+
+            self.assertIn(f"maxClientCnxns={100 + applied}\n", await four_letter_word(member.address, "conf", 10))
+            self.assertEqual(await can_create(probe), applied % 2 == 0, n)
+            if n in (301, 997):
+                samples[n] = usage(member.process.pid)
+
+        self.assertEqual((await self.ask("session"))["blocked"], [f"sasl:u{applied}"])
+        self.assertEqual([task.exception() for task in load if not task.cancel()], [])
+        print(samples)
+        for name, slack in {"RssAnon": 4096, "Threads": 2, "files": 4}.items():
+            self.assertLessEqual(samples[997][name], samples[301][name] + slack, name)
