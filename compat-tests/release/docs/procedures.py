@@ -14,7 +14,8 @@ ENSEMBLE = "docs/ensemble.md"
 BACKUP = "docs/backup-restore.md"
 RECOVERY = "docs/disaster-recovery.md"
 TROUBLESHOOTING = "docs/troubleshooting.md"
-PAGES = [README, MIGRATE, ENSEMBLE, BACKUP, RECOVERY, TROUBLESHOOTING]
+INCIDENT = "docs/incident.md"
+PAGES = [README, MIGRATE, ENSEMBLE, BACKUP, RECOVERY, TROUBLESHOOTING, INCIDENT]
 
 MEMBERS = ["zk1", "zk2", "zk3"]
 DATA = "/var/lib/zookeeper/version-2"
@@ -157,12 +158,27 @@ def migrate_ensemble(reader: Reader) -> None:
     expect_app(reader, MEMBERS, "[config, from-zk1, from-zk2, from-zk3]")
 
 
+def handle_incidents(reader: Reader) -> None:
+    cli(reader, "create /app/lock")
+    reader.shell("zk2", "(echo create -e -s /app/lock/lock-; sleep 60) 2>/dev/null | oxkeeper cli -q >/dev/null 2>&1 &")
+    reader.wait_for("zk1", "oxkeeper cli -q ls /app/lock", "lock-")
+    owner = json.loads(reader.shell("zk1", "oxkeeper session show /app/lock --json"))["session"]["id"]
+
+    reader.follow(INCIDENT, "Stop a client that floods the ensemble")
+    reader.follow(INCIDENT, "Free a stuck lock", values={"0x100004f2a1b0003": owner})
+    for section in ("Change a limit, a password or a certificate", "Spread the clients", "Delete leaked znodes"):
+        reader.follow(INCIDENT, section)
+    cli(reader, "delete /app/lock")
+
+
 def upgrade_and_replace(reader: Reader) -> None:
     deploy(reader)
     for host in leader_last(reader, MEMBERS):
         reader.shell(host, "ln -s /opt/oxkeeper oxkeeper")
-        reader.follow(ENSEMBLE, "Upgrade or restart the members", on=host)
+        reader.follow(ENSEMBLE, "Upgrade or restart the members", steps=[1], on=host)
         check_members(reader)
+    reader.follow(ENSEMBLE, "Upgrade or restart the members", steps=[3])
+    handle_incidents(reader)
     reader.lab.destroy("zk3")
     reader.follow(ENSEMBLE, "Replace a member")
     check_members(reader)
