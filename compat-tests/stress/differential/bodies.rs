@@ -133,9 +133,16 @@ pub fn text(value: &Option<String>) -> Text<'_> {
     value.as_deref().map(std::borrow::Cow::Borrowed)
 }
 
+/// The longest result of [`data`].
+pub const DATA_MAX: usize = 4000;
+
+pub fn is_quota_text(path: &str) -> bool {
+    path.ends_with("_limits") || path.ends_with("_stats")
+}
+
 /// Data of a node; at a quota's limits and statistics something the servers can read.
 pub fn data(rng: &mut Rng, path: Option<&str>) -> Option<Vec<u8>> {
-    if path.is_some_and(|path| path.ends_with("_limits") || path.ends_with("_stats")) {
+    if path.is_some_and(is_quota_text) {
         return Some(quota(rng).into_bytes());
     }
     match rng.below(100) {
@@ -143,7 +150,7 @@ pub fn data(rng: &mut Rng, path: Option<&str>) -> Option<Vec<u8>> {
         5..15 => Some(vec![]),
         15..95 => Some((0..rng.between(1, 24)).map(|_| rng.next() as u8).collect()),
         95..99 => Some(vec![rng.next() as u8; rng.between(100, 600)]),
-        _ => Some(vec![rng.next() as u8; rng.between(1000, 4000)]),
+        _ => Some(vec![rng.next() as u8; rng.between(1000, DATA_MAX)]),
     }
 }
 

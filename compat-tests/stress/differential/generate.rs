@@ -116,7 +116,7 @@ impl Maker<'_> {
         for number in 0..count {
             let mut request = if rng.permille(6) {
                 self.auth(rng, number)
-            } else if rng.below(self.profile.frame_max) < 40 {
+            } else if rng.below(self.profile.frame_max) < 40 && !self.profile.one_by_one {
                 self.sized(rng, number)
             } else if rng.percent(writes) {
                 let op = rng.weighted(WRITES);
@@ -229,7 +229,11 @@ impl Maker<'_> {
                 out[last] = rng.pick(&[0, 0, 0, 1, 1, 7]);
             }
             5 => {
-                let data = bodies::data(rng, path.as_deref());
+                let mut data = bodies::data(rng, path.as_deref());
+                // Above a hard quota, Java refuses even a setData that shrinks its node.
+                if self.profile.one_by_one && !path.as_deref().is_some_and(bodies::is_quota_text) {
+                    data.get_or_insert_default().resize(bodies::DATA_MAX, 0);
+                }
                 let record = SetDataRequest { path: text(&path), data: data.as_deref(), version: bodies::version(rng) };
                 record.encode(&mut out);
             }
@@ -305,6 +309,8 @@ impl Maker<'_> {
     fn multi(&self, rng: &mut Rng, reads: bool, out: &mut Vec<u8>) {
         let count = rng.weighted(&[(4, 0), (30, 1), (50, 4), (10, 12), (2, 60)]);
         let count = rng.between(count.min(1), count);
+        // Java checks each operation against a hard quota as if it were the only one.
+        let count = if self.profile.one_by_one && !reads { count.min(1) } else { count };
         let stray = rng.percent(4);
         for _ in 0..count {
             let op = if stray && rng.percent(30) {

@@ -149,7 +149,7 @@ pub struct Profile {
     pub config: &'static [&'static str],
     /// Words of SERVER_JVMFLAGS.
     pub flags: &'static [&'static str],
-    /// Writes are never pipelined: the servers judge hard quotas by what is already applied.
+    /// Writes are never pipelined: Java judges hard quotas by what is already applied.
     pub one_by_one: bool,
     /// `jute.maxbuffer`.
     pub frame_max: usize,
