@@ -2,11 +2,16 @@
 //! reply may be far larger than the pools of `limits` allow for. So a server holds only one at a time, and the others
 //! wait (BOUNDED).
 
+use super::reply_bytes;
+use crate::state::tree::Tree;
+use crate::wire::proto::OpCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A larger reply needs the [`HugeReplySlot`].
 pub(in crate::reactor) const ORDINARY_BYTES_MAX: usize = 64 << 20;
+/// The reply to a longer request is measured before it is built.
+const UNMEASURED_REQUEST_BYTES_MAX: usize = 4 << 10;
 
 /// The right to hold a huge reply, which all reactors share. The flags order no other memory.
 #[derive(Debug, Default)]
@@ -36,6 +41,17 @@ pub(in crate::reactor) enum HugeReply {
 }
 
 impl HugeReply {
+    /// Saves building an ordinary reply only to find that it does not fit.
+    pub fn foresee(&mut self, tree: &Tree, op: OpCode, body: &[u8]) {
+        if body.len() > UNMEASURED_REQUEST_BYTES_MAX
+            && !matches!(self, HugeReply::Wanted)
+            && reply_bytes(tree, op, body, tree.node_count() + body.len())
+                .is_some_and(|bytes| bytes > ORDINARY_BYTES_MAX)
+        {
+            *self = HugeReply::Wanted;
+        }
+    }
+
     /// The largest reply that the next read may have, or `None` if it must wait. An earlier reply has been sent by now.
     pub fn begin_read(&mut self, slot: &Arc<HugeReplySlot>) -> Option<usize> {
         if !matches!(self, HugeReply::Wanted) {
