@@ -24,7 +24,7 @@ pub(crate) struct Session {
     pub ephemerals: usize,
     /// The number of watched paths.
     pub watches: usize,
-    /// False for a local session and for ClickHouse, which would lose their sessions.
+    /// False for a local or very short session and for ClickHouse, which could lose their sessions.
     pub can_move: bool,
     /// Only if a single session was asked for. A long list is cut.
     #[serde(skip_serializing_if = "Option::is_none")]

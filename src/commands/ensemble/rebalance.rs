@@ -87,7 +87,7 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     let is_reached = goal.is_reached(&after);
     if !is_reached {
         warnings.push(
-            "the goal is not reached. ClickHouse, local sessions and the clients of a member that is left out are \
+            "the goal is not reached. ClickHouse, local or short sessions and the clients of a member that is left out are \
                        not moved, and new clients may have connected"
                 .into(),
         );

@@ -59,9 +59,9 @@ impl Goal {
         sessions
             .filter(|session| session.can_move)
             .for_each(|session| movable.entry(session.member).or_default().push(session));
-        // The last ones go first. A disconnect suspends a lock, and a long timeout leaves most time to reconnect.
+        // The last ones go first. A disconnect suspends a lock, and a young connection may have been closed in vain before.
         for sessions in movable.values_mut() {
-            sessions.sort_by_key(|session| (Reverse(session.ephemerals), session.timeout_ms, Reverse(session.watches)));
+            sessions.sort_by_key(|session| (Reverse(session.ephemerals), session.connected_ms));
         }
 
         let mut moves = Vec::new();

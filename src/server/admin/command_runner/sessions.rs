@@ -26,6 +26,8 @@ const EXPIRY_BAR_MS: i64 = 60_000;
 /// A moved session is sent on for this share of its timeout. A client that knows no other member then returns in time.
 const REBALANCE_BAR_PERCENT: i64 = 20;
 const REBALANCE_BAR_MAX_MS: i64 = 5_000;
+/// The Java client may take two seconds to reconnect.
+const MOVABLE_TIMEOUT_MIN_MS: i32 = 4_000;
 /// Connections are numbered from 1, so the reply to this one is dropped.
 const NO_CONNECTION: ConnectionKey = ConnectionKey { reactor: 0, number: 0 };
 
@@ -88,7 +90,7 @@ fn connected(reactor: &Reactor, selection: Selection, member: i64, now_ms: i64) 
                 requests: connection.stats().received,
                 connected_ms: now_ms - connection.stats().established_ms,
                 watches: watches.get(&number).copied().unwrap_or(0),
-                can_move: !connection.is_clickhouse,
+                can_move: !connection.is_clickhouse && connection.timeout_ms() >= MOVABLE_TIMEOUT_MIN_MS,
                 watched_paths: is_single.then(|| some_paths(reactor.watches().paths_of(number).map(String::from))),
                 ..Session::default()
             },
