@@ -15,10 +15,10 @@ const RULES: &[(&str, &str)] = &[
     ("wire::printable", ""),
     ("wire::proto", "wire::jute"),
     ("lineage", "wire"),
-    ("config", "wire"),
+    ("policy::guard", "wire"),
+    ("config", "wire policy::guard"),
     ("os::platform", ""),
     ("os", "config"),
-    ("policy::guard", "wire"),
     ("policy::throttle", "wire"),
     ("disk::fs", "mutant wire config os::platform"),
     ("disk::format", "mutant wire lineage disk::fs"),
@@ -83,7 +83,7 @@ const RULES: &[(&str, &str)] = &[
     (
         "commands::ensemble",
         "wire config disk survey commands::terminal client commands::connect commands::http commands::tools \
-         commands::output_file",
+         commands::output_file os policy::guard",
     ),
     (
         "commands::command_line",
@@ -254,6 +254,7 @@ fn the_checks_find_violations() {
 
 /// Fields of `Config` that only `config` itself reads, with the way in which they take effect.
 const READ_INDIRECTLY: &[(&str, &str)] = &[
+    ("autopurge_purge_interval_hours", "purge_interval"),
     ("election_alg", "any value but the default is rejected"),
     ("four_letter_word_whitelist", "four_letter_word_allowed"),
     ("status_report_enabled", "reports_status"),
