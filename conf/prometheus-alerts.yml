@@ -66,6 +66,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} replaced damaged or diverged data with the leader's"
           description: "The member is healthy again. Its log names the cause; check its disk and memory."
+      - alert: OxkeeperWritesSetAside
+        expr: oxkeeper_set_aside_histories > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} holds writes that the ensemble may not serve"
+          description: "`oxkeeper doctor` on that host prints the command that lists them. Restore what you need, and then delete or move version-2/kept-N."
       - alert: ZooKeeperElections
         expr: increase(looking_count[15m]) > 3
         labels: { severity: warning }

@@ -9,7 +9,9 @@ RELEASE_PROGRAM is the program of release 23a6941. The arguments and the last li
 from __future__ import annotations
 
 import json
+import shlex
 import shutil
+import subprocess
 import sys
 import zlib
 from collections.abc import Callable, Sequence
@@ -232,6 +234,29 @@ def two_standalone_runs_without_writes(servers: Deployment) -> None:
     servers.serve(1)
 
 
+def set_aside_writes_are_visible(servers: Deployment) -> None:
+    def run(*arguments: object) -> str:
+        words = [*shlex.split(scenario.COMMANDS["ox"])[:-1], *map(str, arguments)]
+        return subprocess.run(words, capture_output=True, text=True, timeout=60, check=False).stdout
+
+    def notices() -> list[bool]:
+        status = run("status", "--server", f"127.0.0.1:{servers.client(1)}")
+        return ["kept-1" in status, "kept-1" in servers.page(1, "/api/overview"), "set_aside_histories 1" in servers.page(1, "/metrics")]
+
+    servers.deploy()
+    servers.stop(1)
+    try_standalone(servers, 1, writes=True)
+    servers.add()
+    servers.serve(1)
+    assert all(notices()), notices()
+
+    command = run("doctor", servers.config(1)).split("To list its writes, run `oxkeeper ")[1].split("`")[0]
+    assert "/smoke-test" in run(*shlex.split(command))
+
+    shutil.rmtree(servers.files(1) / "kept-1")
+    wait_for(lambda: not any(notices()))
+
+
 def restore_beside(servers: Deployment, kind: str) -> None:
     servers.use(kind, 2, 3)
     servers.deploy()
@@ -289,6 +314,7 @@ PROCEDURES: dict[str, Procedure] = {
     "restore-after-a-clock-error": restore_after_a_clock_error,
     "restart-during-a-dispute": restart_during_a_dispute,
     "two-standalone-runs-without-writes": two_standalone_runs_without_writes,
+    "set-aside-writes-are-visible": set_aside_writes_are_visible,
     "upgrade-during-recovery": partial(change_during_recovery, before="release", after="ox"),
 }
 for other in "release", "java":

@@ -89,6 +89,13 @@ impl Arbiter {
         }
 
         self.sync.replacement = self.replacement(facts, &own, &offer);
+        if let Some((reason, true)) = &mut self.sync.replacement
+            && let Some(Relation::Forked(at)) = summary.map(|it| {
+                it.lineage.clone().led_to(Zxid(offer.epoch << 32).max(it.lineage.end())).relation_to(&own.lineage)
+            })
+        {
+            *reason += &format!("; the leader lacks its transactions after {at}");
+        }
         self.sync.is_verified =
             self.gives_way() || summary.is_some_and(|it| own.relation_of(it, own.committed) == Relation::Contains);
         Ok(self.answer(facts, &offer))

@@ -7,6 +7,7 @@ pub(super) mod http;
 pub(super) mod memory_watch;
 pub(super) mod monitor;
 pub(super) mod scrape;
+mod set_aside;
 
 /// An HTTP port, and its TLS side if it has one.
 pub(super) type HttpEndpoint = (super::net::endpoint::Endpoint, Option<std::sync::Arc<super::tls::Https>>);

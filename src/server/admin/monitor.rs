@@ -3,8 +3,9 @@
 //! per batch. So the request path updates no shared metric.
 
 use super::command_runner::{Output, Worker, listing};
-use super::memory_watch;
+use super::{memory_watch, set_aside};
 use crate::config::Config;
+use crate::disk::Dirs;
 use crate::disk::procedures::LoadTimes;
 use crate::member::{Member, Mode};
 use crate::reactor::{CatchUps, Reactor, ReactorStats};
@@ -107,6 +108,8 @@ impl Monitor {
             readings.set_own(metrics::DISK_FREE_BYTES, label, disk.free_bytes as f64);
             readings.set_own(metrics::DISK_SIZE_BYTES, label, disk.size_bytes as f64);
         }
+        let [(_, data), (_, log)] = &self.dirs;
+        readings.set_own(metrics::SET_ASIDE_HISTORIES, "", set_aside::count(&Dirs::new(data, Some(log))) as f64);
         let health = HealthView::of(&self.driver);
         health.put_metrics(&mut readings);
         if let Some(failures) = self.driver.member(|member| redundancy(member, &health.findings)) {

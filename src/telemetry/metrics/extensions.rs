@@ -48,6 +48,7 @@ own! {
         "Zxids left in this epoch; at 0 the leader steps down, and an election starts a new epoch";
     GUARD = "oxkeeper_guard", Gauge, "reason", "1 while self-healing keeps this member from serving; /readyz explains it";
     HELD_CONNECTIONS = "oxkeeper_held_connections", Gauge, "", "Client connections that wait for the next leader";
+    SET_ASIDE_HISTORIES = "oxkeeper_set_aside_histories", Gauge, "", "Directories kept-N, with writes that this member has given up";
     REPAIRS_TOTAL = "oxkeeper_repairs_total", Counter, "", "Times that damaged or diverged data was replaced with the leader's";
     SCRAPE_SECONDS = "oxkeeper_scrape_seconds", Gauge, "", "Time taken to collect these metrics";
     HEAP_BYTES = "oxkeeper_heap_bytes", Gauge, "state", "Heap memory: allocated bytes, and bytes in the allocator's active pages";

@@ -85,7 +85,10 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         let reason = reason.trim().escape_debug();
         let text = format!("{aside}: replaced data that may be the only copy of acknowledged writes ({reason})");
         let undo = undo_advice(&aside.snapshots, &report.config_file);
-        let remedy = format!("{undo}. No purge removes it: delete it when you no longer need it");
+        let [snapshots, logs] = [&aside.snapshots, &aside.logs].map(|dir| crate::config::shell_word(dir));
+        let remedy = format!(
+            "To list its writes, run `oxkeeper history / {snapshots} --log-dir {logs}`. {undo}. No purge removes it: delete it when you no longer need it"
+        );
         report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
     }
     let my_id = folder_of(&dirs.snapshots).join("myid");

@@ -4,7 +4,7 @@ use super::CommandRunner;
 use crate::member::{Contacts, Member, Mode};
 use crate::policy::guard::ACTIVE_MS;
 use crate::server::admin::health::HealthView;
-use crate::server::admin::memory_watch;
+use crate::server::admin::{memory_watch, set_aside};
 use crate::survey::{BRIEF_FIELD, DiskSpace, FINDINGS_FIELD, Peer, PeerView, Report, Role};
 use crate::telemetry::admin::version;
 
@@ -15,7 +15,9 @@ impl CommandRunner {
     /// The lines that `srvr+` adds to the text of `srvr` if the full report is withheld. Earlier releases read only the
     /// findings.
     pub(super) fn brief_report_lines(&self) -> Option<String> {
-        let report = self.reports_findings.then(|| self.brief_report(1))?;
+        let mut report = self.reports_findings.then(|| self.brief_report(1))?;
+        report.warnings.extend(set_aside::warning(&self.dirs));
+
         let findings = Some(&report.findings).filter(|findings| !findings.sick.is_empty());
         let findings = findings.map(|findings| format!("{FINDINGS_FIELD}: {}\n", serde_json::json!(findings)));
         let mut fields = serde_json::json!(report);
@@ -34,7 +36,10 @@ impl CommandRunner {
 
     /// `own_connections` is the number of client connections that belong to the caller. They are not counted.
     pub(in crate::server) fn status_report(&self, own_connections: usize) -> Report {
-        let (driver, brief) = (&self.driver, self.brief_report(own_connections));
+        let driver = &self.driver;
+        let mut brief = self.brief_report(own_connections);
+        brief.warnings.extend(set_aside::warning(&self.dirs));
+
         let role = brief.role;
         let (zxid, digest) = driver.tree.read(|tree| (tree.zxid(), tree.digest_enabled().then(|| tree.digest())));
         let samples = driver.member(Member::digests);

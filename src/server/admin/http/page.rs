@@ -7,6 +7,7 @@ use super::routes::{HOST_REJECTED, body, may_be_dns_rebinding, text};
 use super::{Running, Shared, page_statistics, query};
 use crate::security::auth;
 use crate::server::admin::health::HealthView;
+use crate::server::admin::set_aside;
 use crate::state::tree::{AclList, Node, Owner, Tree};
 use crate::survey::DiskSpace;
 use crate::telemetry::admin::commands::named;
@@ -127,6 +128,8 @@ async fn overview(State(shared): State<Arc<Shared>>, request: Request) -> Respon
         let mut overview = overview_of(&view, server.history.since(since.unwrap_or(0)), server.guard());
         overview["sickness"] =
             server.running.get().and_then(|running| HealthView::of(&running.driver).obstacle(view.serving)).into();
+        overview["set_aside"] =
+            server.running.get().and_then(|running| set_aside::warning(running.snapshotter.storage().dirs())).into();
         overview
     };
     report(&shared, request, parts, render).await

@@ -65,12 +65,13 @@ function drawLoad() {
 
 // ---- who this is ------------------------------------------------------------------------------
 
-function drawHead({ serving: hasRole, guard, sickness, zxid, server_stats: srvr, peer_state: peer }) {
+function drawHead({ serving: hasRole, guard, sickness, set_aside: setAside, zxid, server_stats: srvr, peer_state: peer }) {
   const serving = hasRole && !sickness;
   const why = guard ?? sickness;
   const stats = srvr.server_stats;
   const mode = $("mode");
   Object.assign(document.getElementById("guard"), { hidden: !why, textContent: why ? `Not serving: ${why}.` : "" });
+  Object.assign(document.getElementById("set-aside"), { hidden: !setAside, textContent: setAside ? `This server ${setAside}.` : "" });
   mode.textContent = serving ? stats.server_state : "not serving";
   mode.className = "badge " + (serving ? (stats.server_state === "leader" ? "leader" : "serving") : "down");
   $("peer").textContent = peer ?? "";
