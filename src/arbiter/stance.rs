@@ -92,13 +92,17 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
     let candidates = || peers.iter().filter(|peer| may_win(own, peer));
     let has_own_writes = |peer: &Peer| own.relation_of(&peer.summary, own.last_write) == Relation::Contains;
 
+    // A member that lags behind the last quorum shares that quorum's view.
+    let ahead = || candidates().filter(|peer| !peer.has_served_alone() && peer.summary.rank > own.rank);
+    let is_open = |peer: &Peer| has_gone_on(own, peer) && ahead().all(|other| other.served_ms <= peer.served_ms);
+
     // A clone of the ensemble has gone on too, and must not stop a majority.
     let is_rival = |peer: &Peer| peer.has_served_alone() || peer.generation() > own.lineage.generation();
-    if let Some(rival) = candidates().find(|peer| is_rival(peer) && has_gone_on(own, peer) && !has_own_writes(peer)) {
+    if let Some(rival) = candidates().find(|peer| is_rival(peer) && is_open(peer) && !has_own_writes(peer)) {
         return Stance::Waits(rival.id);
     }
 
-    let winners = candidates().filter(|it| has_gone_on(own, it) && has_own_writes(it) || lacks_only_sessions(own, it));
+    let winners = candidates().filter(|it| is_open(it) && has_own_writes(it) || lacks_only_sessions(own, it));
     let winner = winners.max_by_key(|peer| (peer.summary.rank, peer.id));
     winner.map_or(Stance::Ordinary, |peer| Stance::GivesWay(Winner::Member(peer.id)))
 }

@@ -210,6 +210,16 @@ fn r1_a_member_waits_for_rival_writes_unless_it_has_served_since_or_the_rival_st
 }
 
 #[test]
+fn r4_a_lagging_member_does_not_wait_if_a_peer_has_served_since() {
+    let mut world = member(|_| {}).start();
+    stands(&mut world, 2, &lone_writer(60_000));
+
+    let ahead = Summary { recency: Some(Recency::default()), ..peer(OURS, &[5, 1]) };
+    stands(&mut world, 3, &ahead);
+    assert_eq!(stands(&mut world, 3, &ahead), 3);
+}
+
+#[test]
 fn r4_read_only_mode_ends_when_a_quorum_serves_another_history() {
     let mut world = member(|_| {}).with(|setup| setup.member.read_only_after_ms = Some(1_000)).start();
     world.advance(1_000);
