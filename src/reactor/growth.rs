@@ -65,16 +65,21 @@ fn acl_growth(tree: &Tree, body: &[u8]) -> Option<i64> {
 struct Sizes<'a> {
     tree: &'a Tree,
     is_current: bool,
-    /// The length of the data, or `None` after a delete.
-    changed: HashMap<&'a str, Option<usize>>,
+    /// The lengths of the data and the ACL, or `None` after a delete.
+    changed: HashMap<&'a str, Option<(usize, usize)>>,
 }
 
 impl<'a> Sizes<'a> {
     /// The bytes that an operation adds; `None` if it is malformed.
     fn growth(&mut self, part: Operation<'a>) -> Option<i64> {
         let path = str::from_utf8(part.path).ok()?;
-        let size = |data: Option<usize>| data.map_or(0, |bytes| (NODE_BYTES + path.len() + bytes) as i64);
-        let before = self.changed.get(path).copied().unwrap_or_else(|| Some(self.tree.get(path)?.data_len()));
+        let size =
+            |node: Option<(usize, usize)>| node.map_or(0, |(data, acl)| (NODE_BYTES + path.len() + data + acl) as i64);
+        let before = self
+            .changed
+            .get(path)
+            .copied()
+            .unwrap_or_else(|| Some((self.tree.get(path)?.data_len(), acl_bytes(self.tree, path)?)));
 
         let after = match part.op {
             OpCode::CHECK | OpCode::CHECK_NOT_EXISTS | OpCode::CHECK_STAT => before,
@@ -85,19 +90,33 @@ impl<'a> Sizes<'a> {
                 before
             }
             OpCode::SET_DATA if before.is_none() && self.is_current => None,
-            OpCode::SET_DATA => Some(part.decode::<SetDataRequest<'_>>().ok()?.data.map_or(0, <[u8]>::len)),
+            OpCode::SET_DATA => {
+                let data = part.decode::<SetDataRequest<'_>>().ok()?.data.map_or(0, <[u8]>::len);
+                Some((data, before.map_or(0, |(_, acl)| acl)))
+            }
             _ => {
                 let create: CreateRequest<'_> = part.decode().ok()?;
-                let data = Some(create.data.map_or(0, <[u8]>::len));
+                let created = Some((create.data.map_or(0, <[u8]>::len), create.acl.to_bytes().len()));
                 if SEQUENTIAL_FLAGS.contains(&create.flags) {
-                    return Some(size(data));
+                    return Some(size(created));
                 }
                 // The create of an existing znode fails, or has no effect.
-                if self.is_current { before.or(data) } else { before.max(data) }
+                if self.is_current {
+                    before.or(created)
+                } else {
+                    std::cmp::max_by_key(before, created, |node| size(*node))
+                }
             }
         };
 
         self.changed.insert(path, after);
-        Some(size(after) - size(before))
+
+        // An outstanding write may have freed the same data. A znode itself can be deleted only once.
+        let freed_max = match part.op {
+            _ if self.is_current => size(before),
+            OpCode::DELETE => size(before.map(|(_, acl)| (0, acl))),
+            _ => 0,
+        };
+        Some((size(after) - size(before)).max(-freed_max))
     }
 }

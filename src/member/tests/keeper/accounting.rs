@@ -141,11 +141,14 @@ fn above_a_budget_exactly_the_writes_that_add_nothing_pass() {
         )
     };
     let full = ErrorCode(-10);
+    let mut long_acl = create_request("/b", 0);
+    long_acl.acl = long_acl.acl.map(|list| vec![list[0].clone(); 100]);
 
     budget.measured(&Usage { memory: 101, ..Usage::default() });
     for (index, (call, error)) in [
         (set(9_000), OK),
         (set(9_001), full),
+        (batch(OpCode::MULTI, [with_int(OpCode::DELETE, "/b", -1), (OpCode::CREATE, long_acl.to_bytes())]), full),
         (ensure("/a", 0), OK),
         (create("/a"), ErrorCode::NODE_EXISTS),
         ((OpCode::CREATE, create_request("/a", 2).to_bytes()), full),
