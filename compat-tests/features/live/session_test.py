@@ -21,7 +21,7 @@ class Sessions(Scenario):
         self.addCleanup(session.close)
         return session
 
-    async def free_lock(self, owner: Session, rival: Connection, path: str) -> None:
+    async def free_lock(self, owner: Session, rival: Connection, path: str, *flags: str) -> None:
         await owner.create(path)
         held = await owner.create(f"{path}/z-", flags=EPHEMERAL_SEQUENTIAL)
         await owner.get(path, watch=True)
@@ -31,7 +31,7 @@ class Sessions(Scenario):
         shown = (await self.ask("session", "show", path))["session"]
         self.assertEqual((shown["id"], shown["ephemeral_paths"], shown["watched_paths"]), (hex(owner.state.id), [held], [path]))
 
-        await self.ask("session", "expire", shown["id"])
+        await self.ask("session", "expire", *flags, shown["id"])
         async with asyncio.timeout(20):
             while not (rival.events and owner.expired_at):
                 await asyncio.sleep(0.01)
@@ -49,7 +49,8 @@ class Sessions(Scenario):
     async def test_beside_a_java_leader(self) -> None:
         await self.start([under_test(), under_test(), java()])
         on_java = await self.connect(3)
-        await self.free_lock(self.session(1, 2), on_java, "/lock")
+        await self.free_lock(self.session(1, 2), on_java, "/lock", "--force")
+        await self.ask("session", "expire", hex((await self.connect(1)).state.id), code=1)
 
         self.assertIn("Apache ZooKeeper", (await self.ask("session", "expire", hex(on_java.state.id), code=1))["error"])
         await on_java.sync()

@@ -221,9 +221,13 @@ fn expire(census: &mut Census<'_>, id: &str, is_forced: bool) -> Result<Outcome,
     if census.status.failures_tolerated.is_none() {
         return Err(refused(format!("there is no quorum: {}", census.status.summary)));
     }
-    if session.member.is_none() && !census.left_out.is_empty() && !is_forced {
+
+    // A reported connection may be stale, and the client can resume its session on any member that serves.
+    let may_serve_elsewhere =
+        census.status.members.iter().any(|member| census.left_out.contains_key(&member.id) && member.state != "down");
+    if may_serve_elsewhere && !is_forced {
         return Err(refused(format!(
-            "{}. If the client is connected there, a rival could get its lock before it notices. Stop the client, or \
+            "{}. If the client connects there, a rival could get its lock before it notices. Stop the client, or \
              use --force; nothing was changed",
             census.notes().join("; ")
         )));
