@@ -271,6 +271,7 @@ fn find_deletes_only_old_and_unused_znodes() {
     std::thread::sleep(std::time::Duration::from_secs(1));
     zk.script(&["create /l/busy/x", "delete /l/busy/x"]);
     assert_eq!(zk.ok("cli -q find /l -empty -older 1s -delete").trim(), "/l/leaked");
+    assert_eq!(zk.ok("cli -q find /l -empty -size +0 -older 0s -delete"), "");
     assert_eq!(zk.ok("cli -q find / -empty -older 0s -delete").trim(), "/l/busy");
     assert_eq!(zk.ok("cli -q ls /l").trim(), "[data]");
 }

@@ -195,8 +195,7 @@ pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
             Err(failure) => Err(failure),
             Ok(found) => {
                 let Metadata { stat, kind, .. } = &found.metadata;
-                let is_spared =
-                    deletes && (node.depth == 0 || stat.data_length > 0 && !with_data && criteria.size.is_none());
+                let is_spared = deletes && (node.depth == 0 || stat.data_length > 0);
                 let is_match = criteria.accepts(&node.path, &found) && !is_spared;
                 if let Some(stale) = &mut stale {
                     stale.visit(&node.path, stat, *kind, is_match);
