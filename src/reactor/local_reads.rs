@@ -47,7 +47,7 @@ impl Reactor {
             reply_max == usize::MAX && connection.dialect.is_keeper_read(op) && op != OpCode::FILTERED_LIST;
         if let Some(extensions) = self.keeper.as_ref().filter(|_| may_be_huge) {
             connection.huge_reply.foresee(tree, op, body);
-            let Some(allowed) = connection.huge_reply.begin_read(&extensions.huge_replies) else {
+            let Some(allowed) = connection.huge_reply.begin_read(&extensions.huge_replies, now_ms) else {
                 connection.usage.park();
                 return false;
             };

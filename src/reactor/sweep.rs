@@ -81,7 +81,8 @@ impl Reactor {
                 connection.activity.mark_progress();
                 queued_input += self.limits.counted(connection, Resource::Input);
             }
-            if connection.activity.check_stalled(timeout_ms, now_ms) {
+            let is_overdue = !self.withheld.contains(number) && connection.huge_reply.is_overdue(timeout_ms, now_ms);
+            if connection.activity.check_stalled(timeout_ms, now_ms) || is_overdue {
                 stalled.extend(self.limits.blocks_others(connection).map(|reason| (number, reason)));
             }
 

@@ -37,7 +37,8 @@ pub(in crate::reactor) enum HugeReply {
     None,
     /// The next read needs the slot.
     Wanted,
-    Holding(Permit),
+    /// With the time at which it took the slot.
+    Holding(Permit, i64),
 }
 
 impl HugeReply {
@@ -53,7 +54,7 @@ impl HugeReply {
     }
 
     /// The largest reply that the next read may have, or `None` if it must wait. An earlier reply has been sent by now.
-    pub fn begin_read(&mut self, slot: &Arc<HugeReplySlot>) -> Option<usize> {
+    pub fn begin_read(&mut self, slot: &Arc<HugeReplySlot>, now_ms: i64) -> Option<usize> {
         if !matches!(self, HugeReply::Wanted) {
             *self = HugeReply::None;
             return Some(ORDINARY_BYTES_MAX);
@@ -63,18 +64,39 @@ impl HugeReply {
             slot.is_wanted.store(true, Ordering::Relaxed);
             return None;
         }
-        *self = HugeReply::Holding(Permit(slot.clone()));
+        *self = HugeReply::Holding(Permit(slot.clone()), now_ms);
         Some(usize::MAX)
     }
 
     /// The connection's output has left the server.
     pub fn sent(&mut self) {
-        if matches!(self, HugeReply::Holding(_)) {
+        if matches!(self, HugeReply::Holding(..)) {
             *self = HugeReply::None;
         }
     }
 
+    /// Whether others wait for a slot that has been held for too long, however steadily the client reads.
+    pub fn is_overdue(&self, timeout_ms: i64, now_ms: i64) -> bool {
+        self.blocks_others() && matches!(self, HugeReply::Holding(_, since_ms) if now_ms - *since_ms > timeout_ms)
+    }
+
     pub fn blocks_others(&self) -> bool {
-        matches!(self, HugeReply::Holding(Permit(slot)) if slot.is_wanted.load(Ordering::Relaxed))
+        matches!(self, HugeReply::Holding(Permit(slot), _) if slot.is_wanted.load(Ordering::Relaxed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_holder_is_overdue_only_after_its_timeout_and_while_another_waits() {
+        let slot = Arc::new(HugeReplySlot::default());
+        let (mut holder, mut other) = (HugeReply::Wanted, HugeReply::Wanted);
+        assert!(holder.begin_read(&slot, 100).is_some());
+        assert!(!holder.is_overdue(50, 151));
+
+        assert!(other.begin_read(&slot, 110).is_none());
+        assert_eq!([150, 151].map(|now_ms| holder.is_overdue(50, now_ms)), [false, true]);
     }
 }
