@@ -2,7 +2,7 @@
 //! themselves are in `policy::guard` and `security::auth`.
 
 use super::client_log::Topic;
-use super::growth::{adds_nothing, only_removes};
+use super::growth::{adds_nothing, is_futile_removal, only_removes};
 use super::set_watches::is_set_watches;
 use super::{Number, Reactor};
 use crate::policy::guard::Limit;
@@ -39,7 +39,7 @@ impl Reactor {
             return Some(ErrorCode::QUOTA_EXCEEDED);
         }
 
-        let limit = self.exceeded_rate(number, op, body, now_ms)?;
+        let limit = self.exceeded_rate(tree, number, op, body, now_ms)?;
         self.stats.refused += 1;
         self.stats.refused_for_rate += 1;
         self.limit_hits.record(limit, now_ms);
@@ -61,11 +61,16 @@ impl Reactor {
         budget.lacks_disk() && body.len() > SMALL_WRITE_BYTES || !adds_nothing(tree, op, body, is_current)
     }
 
-    /// A delete is never refused, because a lock that is not released outlasts the overload.
-    fn exceeded_rate(&self, number: Number, op: OpCode, body: &[u8], now_ms: i64) -> Option<Limit> {
+    /// A delete that may succeed is never refused, because a lock that is not released outlasts the overload.
+    fn exceeded_rate(&self, tree: &Tree, number: Number, op: OpCode, body: &[u8], now_ms: i64) -> Option<Limit> {
         let prefixes = &self.settings.prefix_rates;
         let rate = self.settings.rates.as_ref().and_then(|_| self.connections.get(number)?.principal.rate());
-        if rate.is_none() && prefixes.is_empty() || self.pacer.is_enabled || only_removes(op, body).is_some() {
+        if rate.is_none() && prefixes.is_empty() || self.pacer.is_enabled {
+            return None;
+        }
+
+        let is_current = self.connections.get(number).is_some_and(|connection| !connection.queue.has_writes());
+        if only_removes(op, body).is_some() && !is_futile_removal(tree, op, body, is_current) {
             return None;
         }
 

@@ -35,6 +35,25 @@ pub(super) fn only_removes(op: OpCode, body: &[u8]) -> Option<&str> {
     str::from_utf8(first?).ok()
 }
 
+/// Whether a request of deletes and conditions can delete nothing, or must fail. `is_current`: as for [`adds_nothing`].
+pub(super) fn is_futile_removal(tree: &Tree, op: OpCode, body: &[u8], is_current: bool) -> bool {
+    let mut removals = 0;
+    for part in operations(op, body).flatten().filter(|part| is_removal(part.op)) {
+        let Ok(path) = str::from_utf8(part.path) else { return true };
+        let is_possible = !matches!(path, "/" | "/zookeeper" | "/zookeeper/config" | "/zookeeper/quota")
+            && (!is_current
+                || tree
+                    .get(path)
+                    .is_some_and(|node| part.op == OpCode::REMOVE_RECURSIVE || node.children().len() <= removals));
+
+        if !is_possible && part.op == OpCode::DELETE {
+            return true;
+        }
+        removals += usize::from(is_possible);
+    }
+    removals == 0
+}
+
 /// Whether the tree is no larger after this write. `is_current`: no earlier write of the client is outstanding.
 pub(super) fn adds_nothing(tree: &Tree, op: OpCode, body: &[u8], is_current: bool) -> bool {
     let growth = match op {

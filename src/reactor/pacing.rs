@@ -2,7 +2,7 @@
 //! So the connections of a bucket take turns, and a quiet one waits for at most one request of each busy one.
 
 use super::connection::{Connection, State};
-use super::growth::only_removes;
+use super::growth::{is_futile_removal, only_removes};
 use super::{Number, Reactor, Turn, admission};
 use crate::policy::guard::{PrefixRates, Rate};
 use crate::state::tree::Tree;
@@ -77,7 +77,9 @@ pub(super) fn buckets<'a>(
     (op, body): (OpCode, &[u8]),
 ) -> [Option<&'a Arc<Rate>>; 2] {
     let is_dropped = connection.is_disconnected && op.class() == Some(Class::Read);
-    if is_dropped || !admission::is_limited(op) || only_removes(op, body).is_some_and(|path| tree.get(path).is_some()) {
+    let removes = only_removes(op, body).is_some_and(|path| tree.get(path).is_some())
+        && !is_futile_removal(tree, op, body, !connection.queue.has_writes());
+    if is_dropped || !admission::is_limited(op) || removes {
         return [None, None];
     }
     [connection.principal.rate(), path_of(op, body).and_then(|path| prefixes.bucket(path))]

@@ -76,6 +76,20 @@ fn a_lock_is_released_at_once_above_any_rate() {
 }
 
 #[test]
+fn a_rate_refuses_a_futile_delete_but_not_one_behind_its_create() {
+    let mut world = World::new();
+    let client = world.connect(0);
+    world.reload(1, false);
+
+    world.create(client, 1, "/lock", 1);
+    for (xid, path) in [(2, "/lock"), (3, "/zookeeper")] {
+        world.send(client, xid, OpCode::DELETE, &PathVersionRequest { path: Some(path.into()), version: -1 });
+    }
+    world.settle();
+    assert_eq!(world.results(client), [(1, OK), (2, OK), (3, ErrorCode::THROTTLED_OP)]);
+}
+
+#[test]
 fn a_client_that_leaves_neither_bypasses_the_rate_nor_keeps_its_place() {
     let mut world = World::new();
     let [gone, quiet] = [0, 0].map(|reactor| world.connect(reactor));
