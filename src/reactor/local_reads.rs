@@ -52,7 +52,7 @@ impl Reactor {
                 return false;
             };
             reply_max = allowed;
-            multi_read = multi_read.for_keeper(self.limits.memory());
+            multi_read = multi_read.for_keeper(self.limits.memory(), tree);
         }
 
         let discovered = self.keeper.as_ref().and_then(|extensions| {
