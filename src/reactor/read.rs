@@ -115,24 +115,35 @@ pub(crate) struct MultiReadLimits {
     ops_max: usize,
     /// The limit on a reply's bytes of znode data and child names, including the names' length prefixes.
     bytes_max: usize,
+    /// The operator has set `bytes_max`.
+    is_size_chosen: bool,
 }
 
 impl MultiReadLimits {
-    pub(crate) const DEFAULT: Self = MultiReadLimits { ops_max: usize::MAX, bytes_max: 64 << 20 };
+    pub(crate) const DEFAULT: Self =
+        MultiReadLimits { ops_max: usize::MAX, bytes_max: 64 << 20, is_size_chosen: false };
     /// Half the range of a frame's signed 32-bit length.
     const BYTES_MAX: usize = 1 << 30;
 
     /// A value of 0 or less disables that limit.
     pub(crate) fn new(ops_max: i64, bytes_max: i64) -> Self {
         let limit = |limit| usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        MultiReadLimits { ops_max: limit(ops_max), bytes_max: limit(bytes_max).min(Self::BYTES_MAX) }
+        MultiReadLimits {
+            ops_max: limit(ops_max),
+            bytes_max: limit(bytes_max).min(Self::BYTES_MAX),
+            is_size_chosen: false,
+        }
+    }
+
+    pub(crate) fn with_chosen_size(self, is_size_chosen: bool) -> Self {
+        MultiReadLimits { is_size_chosen, ..self }
     }
 
     /// The limits in Keeper's dialect, on a server that may use `memory`. A size that the operator has chosen stays.
     /// Only a request that repeats znodes needs much more than the size of the tree.
     pub(super) fn for_keeper(self, memory: usize, tree: &Tree) -> Self {
         let tree_bytes = tree.approximate_data_size() as usize + tree.node_count() * super::growth::NODE_BYTES;
-        match self.bytes_max == Self::DEFAULT.bytes_max {
+        match !self.is_size_chosen && self.bytes_max == Self::DEFAULT.bytes_max {
             true => MultiReadLimits {
                 bytes_max: (memory / 4).min(2 * tree_bytes).clamp(self.bytes_max, Self::BYTES_MAX),
                 ..self

@@ -28,7 +28,8 @@ fn live_settings(config: &Config, settings: Settings) -> LiveSettings {
         settings: Arc::new(settings),
         set_watches_max: usize::try_from(config.set_watches_max_bytes()).unwrap_or(0),
         answers_oversize: config.oversize_request_reply(),
-        multi_read: MultiReadLimits::new(config.multi_read_max_ops().into(), config.multi_read_max_response_bytes()),
+        multi_read: MultiReadLimits::new(config.multi_read_max_ops().into(), config.multi_read_max_response_bytes())
+            .with_chosen_size(config.has_valid_value("multiRead.maxResponseBytes")),
         reads_trace_mask: config.four_letter_word_allowed("stmk"),
         delays: config.request_rate_delay(),
         // Loading the configuration has checked the list.
