@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 /// The create modes that append a number to the name.
 const SEQUENTIAL_FLAGS: [i32; 3] = [2, 3, 6];
 /// About what a znode takes beside its path, data and ACL.
-const NODE_BYTES: usize = 128;
+pub(super) const NODE_BYTES: usize = 128;
 
 fn is_removal(op: OpCode) -> bool {
     matches!(op, OpCode::DELETE | OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE)
@@ -33,6 +33,25 @@ pub(super) fn only_removes(op: OpCode, body: &[u8]) -> Option<&str> {
         }
     }
     str::from_utf8(first?).ok()
+}
+
+/// Whether a request of deletes and conditions can delete nothing, or must fail. `is_current`: as for [`adds_nothing`].
+pub(super) fn is_futile_removal(tree: &Tree, op: OpCode, body: &[u8], is_current: bool) -> bool {
+    let mut removals = 0;
+    for part in operations(op, body).flatten().filter(|part| is_removal(part.op)) {
+        let Ok(path) = str::from_utf8(part.path) else { return true };
+        let is_possible = !matches!(path, "/" | "/zookeeper" | "/zookeeper/config" | "/zookeeper/quota")
+            && (!is_current
+                || tree
+                    .get(path)
+                    .is_some_and(|node| part.op == OpCode::REMOVE_RECURSIVE || node.children().len() <= removals));
+
+        if !is_possible && part.op == OpCode::DELETE {
+            return true;
+        }
+        removals += usize::from(is_possible);
+    }
+    removals == 0
 }
 
 /// Whether the tree is no larger after this write. `is_current`: no earlier write of the client is outstanding.
@@ -65,16 +84,21 @@ fn acl_growth(tree: &Tree, body: &[u8]) -> Option<i64> {
 struct Sizes<'a> {
     tree: &'a Tree,
     is_current: bool,
-    /// The length of the data, or `None` after a delete.
-    changed: HashMap<&'a str, Option<usize>>,
+    /// The lengths of the data and the ACL, or `None` after a delete.
+    changed: HashMap<&'a str, Option<(usize, usize)>>,
 }
 
 impl<'a> Sizes<'a> {
     /// The bytes that an operation adds; `None` if it is malformed.
     fn growth(&mut self, part: Operation<'a>) -> Option<i64> {
         let path = str::from_utf8(part.path).ok()?;
-        let size = |data: Option<usize>| data.map_or(0, |bytes| (NODE_BYTES + path.len() + bytes) as i64);
-        let before = self.changed.get(path).copied().unwrap_or_else(|| Some(self.tree.get(path)?.data_len()));
+        let size =
+            |node: Option<(usize, usize)>| node.map_or(0, |(data, acl)| (NODE_BYTES + path.len() + data + acl) as i64);
+        let before = self
+            .changed
+            .get(path)
+            .copied()
+            .unwrap_or_else(|| Some((self.tree.get(path)?.data_len(), acl_bytes(self.tree, path)?)));
 
         let after = match part.op {
             OpCode::CHECK | OpCode::CHECK_NOT_EXISTS | OpCode::CHECK_STAT => before,
@@ -85,19 +109,33 @@ impl<'a> Sizes<'a> {
                 before
             }
             OpCode::SET_DATA if before.is_none() && self.is_current => None,
-            OpCode::SET_DATA => Some(part.decode::<SetDataRequest<'_>>().ok()?.data.map_or(0, <[u8]>::len)),
+            OpCode::SET_DATA => {
+                let data = part.decode::<SetDataRequest<'_>>().ok()?.data.map_or(0, <[u8]>::len);
+                Some((data, before.map_or(0, |(_, acl)| acl)))
+            }
             _ => {
                 let create: CreateRequest<'_> = part.decode().ok()?;
-                let data = Some(create.data.map_or(0, <[u8]>::len));
+                let created = Some((create.data.map_or(0, <[u8]>::len), create.acl.to_bytes().len()));
                 if SEQUENTIAL_FLAGS.contains(&create.flags) {
-                    return Some(size(data));
+                    return Some(size(created));
                 }
                 // The create of an existing znode fails, or has no effect.
-                if self.is_current { before.or(data) } else { before.max(data) }
+                if self.is_current {
+                    before.or(created)
+                } else {
+                    std::cmp::max_by_key(before, created, |node| size(*node))
+                }
             }
         };
 
         self.changed.insert(path, after);
-        Some(size(after) - size(before))
+
+        // An outstanding write may have freed the same data. A znode itself can be deleted only once.
+        let freed_max = match part.op {
+            _ if self.is_current => size(before),
+            OpCode::DELETE => size(before.map(|(_, acl)| (0, acl))),
+            _ => 0,
+        };
+        Some((size(after) - size(before)).max(-freed_max))
     }
 }

@@ -47,12 +47,12 @@ impl Reactor {
             reply_max == usize::MAX && connection.dialect.is_keeper_read(op) && op != OpCode::FILTERED_LIST;
         if let Some(extensions) = self.keeper.as_ref().filter(|_| may_be_huge) {
             connection.huge_reply.foresee(tree, op, body);
-            let Some(allowed) = connection.huge_reply.begin_read(&extensions.huge_replies) else {
+            let Some(allowed) = connection.huge_reply.begin_read(&extensions.huge_replies, now_ms) else {
                 connection.usage.park();
                 return false;
             };
             reply_max = allowed;
-            multi_read = multi_read.for_keeper(self.limits.memory());
+            multi_read = multi_read.for_keeper(self.limits.memory(), tree);
         }
 
         let discovered = self.keeper.as_ref().and_then(|extensions| {
