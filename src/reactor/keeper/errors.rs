@@ -1,4 +1,4 @@
-//! ClickHouse does not know Apache ZooKeeper's newer error codes, and treats one as a bug of its own. It gets the nearest
+//! ClickHouse does not know Apache ZooKeeper's codes for limits, and treats one as a bug of its own. It gets the nearest
 //! of Keeper's codes instead, with or without the extensions.
 
 use crate::reactor::statistics::HEADER;
@@ -21,9 +21,7 @@ pub(in crate::reactor) fn known_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::QUOTA_EXCEEDED => OUT_OF_MEMORY,
         ErrorCode::THROTTLED_OP => ErrorCode::OPERATION_TIMEOUT,
-        ErrorCode::UNKNOWN_SESSION => ErrorCode::SESSION_EXPIRED,
-        ErrorCode::EPHEMERAL_ON_LOCAL_SESSION => ErrorCode::BAD_ARGUMENTS,
-        known => known,
+        other => other,
     }
 }
 
