@@ -13,9 +13,9 @@ use super::log_end::{end_of, end_of_live_copy};
 use super::manifest::Manifest;
 use crate::commands::tools::installation::{default_config, names_config, parse_path};
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
-use crate::commands::tools::{configured_dirs, parse_zxid, refuse_without_log, resolve_dirs};
+use crate::commands::tools::{configured_dirs, new_dirs, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::config::{Config, SystemProperties};
-use crate::disk::fs::FileStream;
+use crate::disk::fs::{FileStream, owner};
 use crate::disk::procedures::disaster_recovery::{Survivor, aside_at, latest_epoch, record_choice};
 use crate::disk::restore_placeholder::refuse_unfinished;
 use crate::disk::{
@@ -66,6 +66,11 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
         if names_config(&args.dir) { configured_dirs(&args.dir)? } else { (args.dir.clone(), None) };
     let to = Dirs::new(&data_dir, args.log_dir.as_deref().or(log_dir.as_deref()));
     let replaced = args.replace.then(|| config_to_replace(&args.dir)).transpose()?;
+    let config = Some(args.dir.as_path()).filter(|dir| names_config(dir));
+    if config.is_some() && !to.snapshots.exists() {
+        new_dirs::provide(&data_dir, &folder_of(&to.logs), config, config)?;
+        owner::act_for_owners(&to);
+    }
     // Reading a large source takes long, so servers are kept out first.
     let destination = Destination::claim(&to, args.replace)?;
     let source = match single_snapshot(args).and_then(|single| single.map_or_else(|| source(args, &to), Ok)) {
