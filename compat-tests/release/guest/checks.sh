@@ -98,6 +98,9 @@ check_journal() {
     systemctl start oxkeeper
     eventually logged info..info ready
     /usr/share/oxkeeper/bin/zkServer.sh status | grep 'Mode: standalone'
+    echo maxClientCnxns=77 >>$CONFIG
+    systemctl reload oxkeeper
+    eventually logged info maxClientCnxns
     systemctl stop oxkeeper
     shows Result success
 
