@@ -193,7 +193,10 @@ impl Leader {
         // but does not count for the quorum.
         if current != -1 || mutant::is(Mutant::AnyAckEpochCounts) {
             let (current, peer) = introduction.map_or((current, peer), |it| it.rank);
-            if (current, peer) > self.initial && !mutant::is(Mutant::LongerHistoryIgnored) {
+
+            // A voter that cannot be elected may have joined a later epoch that added nothing to this history.
+            let adds_nothing = votes && peer == self.initial.1 && self.voter_sets().all(|it| it.weight(member) == 0);
+            if (current, peer) > self.initial && !adds_nothing && !mutant::is(Mutant::LongerHistoryIgnored) {
                 let why = format!("it is ahead of the leader (current epoch {current}, last zxid {peer})");
                 // One of the `Safeguards` may block the epoch until this voter joins. Step down, so that the voter wins
                 // the next election.
