@@ -23,7 +23,7 @@ pub(super) enum Stance {
     Backs(i64),
     /// It is no candidate, and sets its data aside for the winner's.
     GivesWay(Winner),
-    /// It helps to elect nobody, because it and this peer each have writes that the other lacks.
+    /// It takes no part in elections, because it and this peer each have writes that the other lacks.
     Waits(ServerId),
 }
 
@@ -92,8 +92,8 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
     let candidates = || peers.iter().filter(|peer| may_win(own, peer));
     let has_own_writes = |peer: &Peer| own.relation_of(&peer.summary, own.last_write) == Relation::Contains;
 
-    // A member that lags behind the last quorum shares that quorum's view.
-    let ahead = || candidates().filter(|peer| !peer.has_served_alone() && peer.summary.rank > own.rank);
+    // A member that lags behind the last quorum, or has lost its record of it, shares that quorum's view.
+    let ahead = || candidates().filter(|peer| !peer.has_served_alone() && peer.summary.rank >= own.rank);
     let is_open = |peer: &Peer| has_gone_on(own, peer) && ahead().all(|other| other.served_ms <= peer.served_ms);
 
     // A clone of the ensemble has gone on too, and must not stop a majority.
