@@ -53,7 +53,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     ("reactor", "mutant wire policy security::auth telemetry::audit telemetry::metrics telemetry::talkers state"),
     ("arbiter", "mutant wire lineage config disk consensus state::tree"),
-    ("member", "mutant wire config policy security::auth disk telemetry consensus state reactor arbiter"),
+    ("member", "mutant wire lineage config policy security::auth disk telemetry consensus state reactor arbiter"),
     ("disk::procedures", "mutant wire lineage config os disk consensus state"),
     ("server", "mutant wire config os policy security disk telemetry consensus survey state reactor member"),
     (

@@ -252,7 +252,8 @@ impl<S: SharedTree> Step<'_, S> {
                 }
             }
             Role::Leading(leading) if leading.leader.is_discovering() => {
-                if self.arbitrate(Arbiter::review) {
+                let has_changed = self.arbitrate(Arbiter::review);
+                if has_changed {
                     self.end_role("another voter's history has changed this server's vote");
                 }
             }

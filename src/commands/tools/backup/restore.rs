@@ -15,7 +15,8 @@ use crate::commands::tools::installation::{default_config, names_config, parse_p
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
 use crate::commands::tools::{configured_dirs, new_dirs, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::config::{Config, SystemProperties};
-use crate::disk::fs::{FileStream, owner};
+use crate::disk::fs::FileStream;
+use crate::disk::owner;
 use crate::disk::procedures::disaster_recovery::{Survivor, aside_at, latest_epoch, record_choice};
 use crate::disk::restore_placeholder::refuse_unfinished;
 use crate::disk::{
