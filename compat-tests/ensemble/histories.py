@@ -251,7 +251,8 @@ def set_aside_writes_are_visible(servers: Deployment) -> None:
     assert all(notices()), notices()
 
     command = run("doctor", servers.config(1)).split("To list its writes, run `oxkeeper ")[1].split("`")[0]
-    assert "/smoke-test" in run(*shlex.split(command))
+    listed = run(*shlex.split(command)).splitlines()
+    assert listed and all("/smoke-test" in line for line in listed), (command, listed)
 
     shutil.rmtree(servers.files(1) / "kept-1")
     wait_for(lambda: not any(notices()))

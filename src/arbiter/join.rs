@@ -7,7 +7,7 @@ use crate::config::Ensemble;
 use crate::consensus::election::Vote;
 use crate::consensus::summary::{Standing, Summary};
 use crate::consensus::zab::ServerId;
-use crate::disk::markers::Phase;
+use crate::disk::markers::{FORKED_AFTER, Phase};
 use crate::lineage::{Lineage, Relation};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
@@ -94,7 +94,7 @@ impl Arbiter {
                 it.lineage.clone().led_to(Zxid(offer.epoch << 32).max(it.lineage.end())).relation_to(&own.lineage)
             })
         {
-            *reason += &format!("; the leader lacks its transactions after {at}");
+            *reason += &format!("{FORKED_AFTER}{at}");
         }
         self.sync.is_verified =
             self.gives_way() || summary.is_some_and(|it| own.relation_of(it, own.committed) == Relation::Contains);

@@ -39,6 +39,9 @@ pub const MARKERS: [&str; 5] = [STATE, COMMITTED, STATE_COPY, DATA_LOST, FORCE_E
 const STATE_BYTES_MAX: usize = 16 << 20;
 const REASON_BYTES_MAX: usize = 4096;
 
+/// If the last common zxid is known, the reason for a `kept-N` directory ends with this text and that zxid.
+pub(crate) const FORKED_AFTER: &str = "; the leader lacks its transactions after ";
+
 /// A file that a restart needs and cannot use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {

@@ -2,10 +2,11 @@
 
 use super::{Category, Finding, Level, Report};
 use crate::commands::tools::output::Failure;
+use crate::commands::tools::parse_zxid;
 use crate::commands::tools::tool_disk::{
     abandoned_saves, abandoned_staging, data_set_aside, restore_saved, undo_advice,
 };
-use crate::disk::markers::{Damage, Phase, Record};
+use crate::disk::markers::{Damage, FORKED_AFTER, Phase, Record};
 use crate::disk::procedures::disaster_recovery::is_interrupted;
 use crate::disk::{
     Dirs, EpochFile, EpochRepair, KEPT_REASON, RealDisk, Recovered, Shortfall, examine_epochs, folder_of, kept,
@@ -82,12 +83,16 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     }
     for aside in kept(&RealDisk, dirs) {
         let reason = crate::config::text::read(&aside.snapshots.join(KEPT_REASON)).unwrap_or_default();
+        let fork = reason.trim().rsplit_once(FORKED_AFTER).and_then(|(_, zxid)| parse_zxid(zxid).ok());
+        let after = fork.map_or(String::new(), |zxid| format!(" --after-zxid {zxid}"));
+
         let reason = reason.trim().escape_debug();
         let text = format!("{aside}: replaced data that may be the only copy of acknowledged writes ({reason})");
         let undo = undo_advice(&aside.snapshots, &report.config_file);
         let [snapshots, logs] = [&aside.snapshots, &aside.logs].map(|dir| crate::config::shell_word(dir));
         let remedy = format!(
-            "To list its writes, run `oxkeeper history / {snapshots} --log-dir {logs}`. {undo}. No purge removes it: delete it when you no longer need it"
+            "To list its writes, run `oxkeeper history / {snapshots} --log-dir {logs}{after}`; `oxkeeper undelete` can \
+             copy znodes from it. {undo}. No purge removes it: delete it when you no longer need it"
         );
         report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
     }

@@ -10,10 +10,11 @@ use clap::Args;
 use super::scan::{Source, is_within, operations, parse_moment, scan};
 use crate::commands::cli::permissions;
 use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
+use crate::commands::tools::parse_zxid;
 use crate::wire::printable::{escape, escape_json};
-use crate::wire::proto::OpCode;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{CreateKind, Txn, TxnHeader, TxnRecord};
+use crate::wire::proto::{OpCode, Zxid};
 
 /// Bytes of data that a line of text shows without `--full`.
 const PREVIEW_BYTES: usize = 64;
@@ -32,6 +33,9 @@ pub(crate) struct History {
     /// Leave out later changes.
     #[arg(long, value_name = "TIME", value_parser = parse_moment)]
     until: Option<i64>,
+    /// Leave out the changes up to and including this transaction.
+    #[arg(long, value_name = "ZXID", value_parser = parse_zxid)]
+    after_zxid: Option<Zxid>,
     /// Print only the changes of this session, such as 0x100000a1b2c0003.
     #[arg(long, value_name = "ID", value_parser = parse_session)]
     session: Option<i64>,
@@ -224,7 +228,8 @@ impl Printer<'_> {
         }
         self.ephemerals.follow(header.client_id, change);
         let period = args.since.unwrap_or(i64::MIN)..=args.until.unwrap_or(i64::MAX);
-        if !period.contains(&header.time_ms) || args.session.is_some_and(|session| session != header.client_id) {
+        let is_in_range = period.contains(&header.time_ms) && args.after_zxid.is_none_or(|after| header.zxid > after.0);
+        if !is_in_range || args.session.is_some_and(|session| session != header.client_id) {
             return Ok(());
         }
         if self.time.0 != header.time_ms {
