@@ -79,6 +79,16 @@ class Sessions(Scenario):
         with self.assertRaises(OSError):
             await self.connect(1)
 
+    async def test_the_list_names_a_member_that_has_lost_a_block(self) -> None:
+        await self.start()
+        await self.ask("session", "block", "sasl:bob")
+        self.assertEqual((await self.ask("session"))["not_blocked_on"], {"sasl:bob": []})
+
+        await self.members[2].stop()
+        self.members[2].start()
+        await self.ensemble.settle()
+        self.assertEqual((await self.ask("session"))["not_blocked_on"], {"sasl:bob": [2]})
+
     async def test_a_local_session_can_be_expired_but_not_moved(self) -> None:
         await self.start(settings={"localSessionsEnabled": "true"})
         client = await self.connect(1)

@@ -32,7 +32,8 @@ pub(super) struct Census<'a> {
     /// Why each other member is left out.
     pub left_out: BTreeMap<i64, String>,
     pub sessions: BTreeMap<String, Session>,
-    pub blocked: BTreeSet<String>,
+    /// The members that block each client.
+    pub blocked: BTreeMap<String, BTreeSet<i64>>,
 }
 
 impl<'a> Census<'a> {
@@ -51,7 +52,7 @@ impl<'a> Census<'a> {
                 Err(why) => _ = left_out.insert(member.id, why.replace("--admin ", &format!("--admin {}=", member.id))),
             }
         }
-        Ok(Census { target, status, urls, left_out, sessions: BTreeMap::new(), blocked: BTreeSet::new() })
+        Ok(Census { target, status, urls, left_out, sessions: BTreeMap::new(), blocked: BTreeMap::new() })
     }
 
     pub fn send(&self, member: i64, method: &str, command: &str) -> Result<Value, Failure> {
@@ -76,9 +77,12 @@ impl<'a> Census<'a> {
 
     /// Adds the sessions that the admin command `sessions` lists with this query.
     pub fn count(&mut self, query: &str) -> Result<(), Failure> {
-        for fields in self.send_to_all("GET", &format!("sessions{query}"))? {
+        let responses = self.send_to_all("GET", &format!("sessions{query}"))?;
+        for (member, fields) in self.urls.keys().zip(responses) {
             let listing: SessionListing = serde_json::from_value(fields).map_err(|error| invalid(error.to_string()))?;
-            self.blocked.extend(listing.blocked);
+            for client in listing.blocked {
+                self.blocked.entry(client).or_default().insert(*member);
+            }
 
             // A member may still have the connection that a client has left.
             let rank = |session: &Session| (session.member.is_none(), session.connected_ms);

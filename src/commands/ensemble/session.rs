@@ -161,8 +161,17 @@ fn list(census: &mut Census<'_>) -> Result<Outcome, Failure> {
     }
 
     let mut text = table(&rows);
-    text.extend(census.blocked.iter().map(|client| format!("\nblocked: {}", escape(client))));
-    Ok(Outcome { code: 0, text, json: json!({"sessions": listed, "blocked": census.blocked}) })
+    let mut not_blocked_on = json!({});
+    for (client, members) in &census.blocked {
+        let others = Vec::from_iter(census.urls.keys().filter(|id| !members.contains(*id)));
+        text += &format!("\nblocked: {}", escape(client));
+        text.extend(others.iter().map(|id| format!("; not on server.{id}")));
+        not_blocked_on[client] = json!(others);
+    }
+
+    let blocked = Vec::from_iter(census.blocked.keys());
+    let json = json!({"sessions": listed, "blocked": blocked, "not_blocked_on": not_blocked_on});
+    Ok(Outcome { code: 0, text, json })
 }
 
 fn find(census: &mut Census<'_>, id: &str) -> Result<Session, Failure> {
@@ -266,7 +275,7 @@ fn block(census: &mut Census<'_>, client: &ClientPattern) -> Result<Outcome, Fai
 fn unblock(census: &mut Census<'_>, client: &ClientPattern) -> Result<Outcome, Failure> {
     let client = client.to_string();
     census.count("")?;
-    if !census.blocked.contains(&client) {
+    if !census.blocked.contains_key(&client) {
         return Err(refused(format!("{client} is not blocked; oxkeeper session lists the blocks")));
     }
 
