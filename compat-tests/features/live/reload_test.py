@@ -49,6 +49,16 @@ class Reload(Scenario):
         with self.assertRaises(OSError):
             await self.connect(1)
 
+    async def test_a_truncated_super_digest_is_refused_unless_it_is_already_in_use(self) -> None:
+        key, whole = "DigestAuthenticationProvider.superDigest", "super:lK75jTNcA+U9vtVEw5vB51mj/w4="
+        await self.start([under_test()], {key: whole[:-4]})
+        await self.reload({"maxClientCnxns": 7})
+        await self.reload({key: whole})
+
+        configure(self.members[1], {key: whole[:-4]})
+        self.assertIn("no password matches", str(await self.ask("reload", code=1)))
+        await self.reload({key: None})
+
     async def test_autopurge_can_be_turned_on(self) -> None:
         await self.start([under_test()], {"snapCount": 10, "preAllocSize": 64})
         client = await self.connect(1)

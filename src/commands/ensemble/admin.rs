@@ -154,7 +154,7 @@ pub(super) fn send(target: &Target, url: &AdminUrl, method: &str, command: &str)
         200 if fields["error"].as_str().is_some_and(|why| why.starts_with("Unknown command")) => {
             "; it needs a later version of Oxkeeper"
         }
-        401 | 403 => "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on /",
+        401 | 403 => "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on / (not SASL)",
         _ => "",
     };
     let why = fields["error"].as_str();

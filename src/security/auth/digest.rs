@@ -97,6 +97,12 @@ impl Algorithm {
     pub fn identity(self, credentials: &str) -> String {
         format!("{}:{}", user(credentials), STANDARD.encode(self.hash(credentials.as_bytes())))
     }
+
+    /// Whether `id` has the form of an identity.
+    pub(crate) fn could_produce(self, id: &str) -> bool {
+        let hash = id.split_once(':').and_then(|(_, hash)| STANDARD.decode(hash).ok());
+        hash.is_some_and(|hash| hash.len() == self.hash(b"").len())
+    }
 }
 
 /// The user name: the text before the first colon.
