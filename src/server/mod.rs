@@ -45,7 +45,7 @@ use driver::Driver;
 use serde_json::json;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 /// An error that keeps a server from starting, or stops it.
@@ -108,7 +108,7 @@ impl ServerError {
     }
 }
 
-/// A running server: standalone, or a member of an ensemble.
+/// A running server: standalone, or a member of an ensemble. If it is dropped, it goes on serving.
 pub struct Server {
     driver: Arc<Driver>,
     address: SocketAddr,
@@ -116,8 +116,9 @@ pub struct Server {
     timer_thread: JoinHandle<()>,
     admin: Option<AdminServer>,
     metrics: Option<SocketAddr>,
-    /// Keeps other servers and offline tools from using the data directories.
-    lock: FolderLock,
+    /// Keeps other servers and offline tools from using the data directories. The log thread shares it, because a
+    /// dropped server goes on serving.
+    lock: Arc<Mutex<Option<FolderLock>>>,
     rescue: Arc<Rescue>,
 }
 
@@ -204,7 +205,7 @@ impl Server {
         let Ok(ended) = self.log_thread.join() else { std::process::abort() };
         self.driver.halt();
         let Ok(()) = self.timer_thread.join() else { std::process::abort() };
-        let saved = self.rescue.save_if_lost(self.lock);
+        let saved = self.rescue.save_if_lost(locked(&self.lock).take());
         if let Some(audit) = &self.driver.audit {
             audit.server(Operation::ServerStop, AuditResult::Invoked);
             audit.flush();

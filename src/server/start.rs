@@ -26,8 +26,8 @@ use crate::security::logins;
 use crate::state::engine::{MemberRules, Rules};
 use crate::state::tree::Tree;
 use crate::wire::proto::path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 /// A server whose data is loaded. None of its threads runs yet, except perhaps one that writes a snapshot.
@@ -73,7 +73,12 @@ pub(super) fn start(config: &Config, clock: Clock, audit: &mut Option<Arc<AuditL
     let settings = clients::reactor_settings(config, storage.field_max(), (policy, logins), budget.clone(), &driver);
 
     let (writing, (client_ports, moves)) = (log.clone(), net::port_moves::PortMoves::new(config));
-    let log_thread = thread("log".into(), move || writing.run())?;
+    let shared_lock = Arc::new(Mutex::new(None));
+    let held_lock = shared_lock.clone();
+    let log_thread = thread("log".into(), move || {
+        let _held = held_lock;
+        writing.run()
+    })?;
     let timer_thread = driver.start(log.clone(), snapshotter.clone(), disk_metrics.clone(), client_ports)?;
     ports.serve(config, settings, &driver, &runner, moves)?;
     let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
@@ -99,7 +104,10 @@ pub(super) fn start(config: &Config, clock: Clock, audit: &mut Option<Arc<AuditL
         ms = started.elapsed().as_millis() as u64,
         "ready"
     );
-    Ok(Server { driver, address, log_thread, timer_thread, admin, metrics, lock, rescue })
+
+    // The lock is shared last, so that a failed start releases it.
+    *crate::os::locked(&shared_lock) = Some(lock);
+    Ok(Server { driver, address, log_thread, timer_thread, admin, metrics, lock: shared_lock, rescue })
 }
 
 /// The policy and logins with which clients are authenticated and authorized.

@@ -48,6 +48,17 @@ fn create(server: &Server, path: &str) -> bool {
 }
 
 #[test]
+fn a_dropped_server_keeps_its_directories_locked_until_it_stops() {
+    let directory = tempfile::tempdir().unwrap();
+    let dirs = Dirs::new(directory.path(), None);
+    let close = start(directory.path(), "").closer();
+    assert!(FolderLock::take(&dirs).is_err());
+
+    close();
+    await_that("the lock is free", || FolderLock::take(&dirs).is_ok());
+}
+
+#[test]
 fn a_connection_beyond_the_limits_gets_a_four_letter_word_and_no_session() {
     for limit in ["maxClientCnxns=1", "maxCnxns=1"] {
         let directory = tempfile::tempdir().unwrap();

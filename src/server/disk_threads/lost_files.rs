@@ -108,7 +108,7 @@ impl Rescue {
 
     /// Saves the state if files are lost. The log thread must have ended. Returns an error if the state could not be
     /// saved, or if the loss is what stopped the server.
-    pub(in crate::server) fn save_if_lost(&self, lock: FolderLock) -> Result<(), StoreError> {
+    pub(in crate::server) fn save_if_lost(&self, lock: Option<FolderLock>) -> Result<(), StoreError> {
         let Some(Loss::Active(path) | Loss::Closed(path)) = self.check() else { return Ok(()) };
         tracing::error!(
             path = %path.display(),
