@@ -30,6 +30,7 @@ impl Check<'_> {
             (0..files.len()).any(|m| files[m].is_diverged || files[m].is_misled || self.ends_with_wrong_digest(m));
 
         self.state.may_doubt[n] &= has_trace;
+        self.state.may_expect_standalone[n] = false;
     }
 
     /// A leader or an observer master sends a packet.

@@ -145,6 +145,10 @@ impl Check<'_> {
         let files = &mut self.state.files[n];
         let kept = files.kept.take_if(|kept| !contains(history, kept));
         let written = files.standalone_write.take_if(|written| !contains(history, written));
+        if written.is_some() {
+            self.state.may_expect_standalone.fill(true);
+        }
+
         let Some(dropped) = written.or(kept.clone()) else { return };
         let has_competitor = history.iter().any(|other| changes_znode(other) && !contains(&files.transactions, other));
         let (may_yield, zxid) = (files.may_yield, kept.as_ref().unwrap_or(&dropped).0);

@@ -52,6 +52,8 @@ pub struct Checker {
     last_role: u64,
     /// For each server: a tree was corrupted, and it has not served since all traces of that were gone.
     may_doubt: Vec<bool>,
+    /// For each server: another has given up standalone writes, and this one has not begun to serve since.
+    may_expect_standalone: Vec<bool>,
     trace: Option<Vec<Step>>,
     /// Whether the single rules D1 to D4 and D9 are checked, or only their consequences.
     checks_rules: bool,
@@ -67,6 +69,7 @@ impl Checker {
             holds: HashMap::new(),
             last_role: 0,
             may_doubt: vec![false; plan.servers()],
+            may_expect_standalone: vec![false; plan.servers()],
             // The model describes Zab. A standalone server reuses the zxids that a crash has lost.
             trace: (options.traced && !plan.is_standalone).then(Vec::new),
             checks_rules: !options.consequences_only,
