@@ -363,7 +363,7 @@ fn a_member_asks_for_a_snapshot_of_a_tree_that_a_quorum_has_confirmed_since() {
 
         let recency = Some(Recency { confirmed, ..Recency::default() });
         let summary = Summary { recency, rank: (1, z(2)), lineage: tree_with("/b").lineage(), ..Summary::default() };
-        let info = Packet::bare(kind::LEADERINFO, Zxid::new(2, 0)).encode();
+        let info = Packet::bare(kind::LEADERINFO, z(0)).encode();
         assert_eq!(
             asks_for_snapshot(&mut world, extension::attach(info, &Extension(vec![Field::Summary(summary.into())]))),
             asks

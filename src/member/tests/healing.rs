@@ -232,7 +232,7 @@ fn a_refused_history_stays_refused_when_it_has_grown_and_after_a_restart() {
     world.member.quorum().election.set_epoch(2);
     offer_epoch(&mut world, 2);
     world.leader_sends(kind::TRUNC, z(3), &[]);
-    let Some(Output::SaveCommitted(saved)) = world.outputs.iter().find(|it| matches!(it, Output::SaveCommitted(_)))
+    let Some(Output::SaveCommitted(saved)) = world.outputs.iter().rfind(|it| matches!(it, Output::SaveCommitted(_)))
     else {
         panic!("the refusal is not saved")
     };

@@ -199,7 +199,8 @@ fn sick_3_a_follower_applies_commits_ahead_of_a_slow_log_and_records_nothing_ahe
     world.confirm_heartbeats(3_400);
     world.leader_sends_create(kind::PROPOSAL, 2, 0, "/proposed");
     assert!(world.has_node("/committed") && !world.has_node("/proposed") && is_sick(&world, 1, Cause::Disk));
-    assert!(!world.tree().is_logged(z(1)) && !world.has_output(|output| matches!(output, Output::SaveCommitted(_))));
+    assert!(!world.tree().is_logged(z(1)));
+    assert!(!world.has_output(|output| matches!(output, Output::SaveCommitted(saved) if saved.zxid > 0)));
     assert_eq!(world.tree().last_logged(), Zxid::ZERO, "the scrubber expects no more");
     world.fsync();
     let acks = [(); 2].map(|()| world.peer_reads(world.leader_link(), kind::ACK).unwrap().zxid);

@@ -60,7 +60,7 @@ impl Files {
         other.transactions.last().is_none_or(|last| contains(&self.transactions, last))
     }
 
-    /// Nobody knows which transactions such files had.
+    /// The transactions that such files had are unknown.
     pub fn is_unusable(&self) -> bool {
         self.is_lost || !self.is_whole_at(self.last())
     }

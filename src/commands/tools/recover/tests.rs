@@ -169,6 +169,7 @@ fn the_newest_member_is_chosen_and_the_others_are_emptied() {
 
     for _ in 0..2 {
         assert_eq!(recover(&[&names[..], &["--yes"]].concat())["chosen"], newest.name());
+        assert_eq!(newest.state().phase, Phase::Chosen { rolls_back: false });
         let kept = ["acceptedEpoch", "currentEpoch", "durableZxid", "forceElection", "log.100000001"];
         let kept =
             Vec::from_iter(kept.into_iter().chain(["memberState", "memberState.copy", "snapshot.0"]).map(String::from));
@@ -176,7 +177,6 @@ fn the_newest_member_is_chosen_and_the_others_are_emptied() {
         assert_eq!(uncommitted.names(), ["memberState", "memberState.copy"]);
         assert_eq!(lagging.names(), ["memberState", "memberState.copy", "membership"]);
     }
-    assert_eq!(newest.state().phase, Phase::Chosen { rolls_back: false });
     assert!(lagging.state().phase == Phase::Rejoining && lagging.dirs.may_initialize(&RealDisk));
     all.iter().zip(&before).for_each(|(member, before)| assert_nothing_deleted(before, member.dir.path()));
 }
@@ -302,8 +302,8 @@ fn superseded_files_are_restored_on_request() {
     disk::supersede(&RealDisk, &member.dirs, member.tree.zxid()).unwrap();
     assert_eq!(recover(&[member.name()])["zxid"], "0x200000001");
     assert_eq!(recover(&[member.name(), "--superseded", "--yes"])["zxid"], "0x100000005");
-    assert_eq!((member.start(), member.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
     assert_eq!(member.state().phase, Phase::Chosen { rolls_back: true });
+    assert_eq!((member.start(), member.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
     assert_refused(&[member.name(), "--superseded"], "no superseded-* files");
 
     let member = TestMember::new(1).log(1, 1..=4, 0).log(1, 5..=6, 0);
@@ -471,7 +471,8 @@ fn an_empty_tree_is_chosen_only_on_request() {
     let file = member.configure(1, "");
     assert_refused(&[&file], "add --empty");
     recover(&[&file, "--empty", "--yes"]);
-    assert_eq!((member.start(), member.state().phase), ((0, 3, 0), Phase::Chosen { rolls_back: true }));
+    assert_eq!(member.state().phase, Phase::Chosen { rolls_back: true });
+    assert_eq!((member.start(), member.state().phase), ((0, 3, 0), Phase::Rejoining), "a standalone start ends it");
 }
 
 #[test]
@@ -480,9 +481,10 @@ fn a_restore_replaces_its_own_source_and_a_later_choice_still_rolls_back() {
     let (file, before) = (member.configure(1, ""), contents(member.dir.path()));
     assert_eq!(text(&["restore", &file, &file, "--replace", "--zxid", "0x100000002"]).0, 0);
     for _ in 0..2 {
-        assert_eq!((member.start(), member.state().phase), ((0x1_0000_0002, 4, 1), Phase::Chosen { rolls_back: true }));
+        assert_eq!(member.state().phase, Phase::Chosen { rolls_back: true });
         recover(&[&file, "--yes"]);
     }
+    assert_eq!(member.start(), (0x1_0000_0002, 4, 1));
     assert_nothing_deleted(&before, member.dir.path());
 }
 

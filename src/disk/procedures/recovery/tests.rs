@@ -43,7 +43,7 @@ fn start(server: &Server) -> Start {
     };
     let Ok(loaded) = attempt() else { return Start::Refused };
     let last = loaded.tree.zxid();
-    match server.markers().state {
+    match server.markers().state.filter(|_| server.config.is_quorum()) {
         _ if loaded.loss.is_some() => Start::Damaged,
         Some(it) if it.acknowledged > last.0 || it.phase == Phase::Rejoining => Start::Incomplete(last.counter()),
         _ => Start::Whole(last.counter()),
@@ -66,7 +66,7 @@ fn assert_starts(server: &Server, expected: &Start) {
     assert_eq!(start(server), *expected);
 }
 
-/// A member has only a prefix. A standalone server has no record of that.
+/// A member has only a prefix. A standalone server serves what it has.
 fn prefix(server: &Server, counter: u32) -> Start {
     if server.config.is_quorum() { Start::Incomplete(counter) } else { Start::Whole(counter) }
 }
@@ -315,6 +315,12 @@ fn epoch_files_are_repaired_from_the_record() {
                 Some(text) => edit(&server, part, |bytes| *bytes = text.into()),
                 None => drop(delete(&server, &[part])),
             }
+
+            // Two valid files below the record come from a backup.
+            if (part, text) == ("Epoch", Some("1")) {
+                assert_starts(&server, &Start::Incomplete(3));
+                continue;
+            }
             assert_starts(&server, &Start::Whole(3));
             assert_eq!(epochs(&server), [Some(4), Some(3)], "{part}: {text:?}");
         }
@@ -443,12 +449,12 @@ fn a_lost_or_changed_marker_of_an_interrupted_snap_sync_is_noticed() {
 }
 
 #[test]
-fn a_standalone_run_is_recorded_on_a_member_that_has_not_finished_its_first_sync() {
-    for (accepted, after) in [(4, Some(zxid(3).0)), (0, None)] {
+fn a_standalone_run_is_recorded_on_an_ensembles_data_without_a_current_epoch() {
+    for accepted in [4, 0] {
         let server = stopped(0, false);
         server.write_epoch(EpochFile::Accepted, accepted).unwrap();
         assert_eq!(start(&server), Start::Whole(3));
-        assert_eq!(server.markers().state.and_then(|state| state.standalone_after), after);
+        assert_eq!(server.markers().state.and_then(|state| state.standalone_after), Some(zxid(3).0));
     }
 }
 
