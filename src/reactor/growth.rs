@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 /// The create modes that append a number to the name.
 const SEQUENTIAL_FLAGS: [i32; 3] = [2, 3, 6];
 /// About what a znode takes beside its path, data and ACL.
-pub(super) const NODE_BYTES: usize = 128;
+const NODE_BYTES: usize = 128;
 
 fn is_removal(op: OpCode) -> bool {
     matches!(op, OpCode::DELETE | OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE)

@@ -52,7 +52,7 @@ impl Reactor {
                 return false;
             };
             reply_max = allowed;
-            multi_read = multi_read.for_keeper(self.limits.memory(), tree);
+            multi_read = multi_read.for_keeper(self.limits.memory());
         }
 
         let discovered = self.keeper.as_ref().and_then(|extensions| {

@@ -140,14 +140,9 @@ impl MultiReadLimits {
     }
 
     /// The limits in Keeper's dialect, on a server that may use `memory`. A size that the operator has chosen stays.
-    /// Only a request that repeats znodes needs much more than the size of the tree.
-    pub(super) fn for_keeper(self, memory: usize, tree: &Tree) -> Self {
-        let tree_bytes = tree.approximate_data_size() as usize + tree.node_count() * super::growth::NODE_BYTES;
+    pub(super) fn for_keeper(self, memory: usize) -> Self {
         match !self.is_size_chosen && self.bytes_max == Self::DEFAULT.bytes_max {
-            true => MultiReadLimits {
-                bytes_max: (memory / 4).min(2 * tree_bytes).clamp(self.bytes_max, Self::BYTES_MAX),
-                ..self
-            },
+            true => MultiReadLimits { bytes_max: (memory / 4).clamp(self.bytes_max, Self::BYTES_MAX), ..self },
             false => self,
         }
     }

@@ -143,14 +143,6 @@ fn bounded_huge_replies_are_held_one_at_a_time() {
     world.settle();
     world.replies(a);
 
-    // A reply may be twice as large as the tree.
-    for path in (0..36).map(|n| format!("/fill{n}")) {
-        world.call(a, create(&path));
-        world.set(a, 1, &path, &vec![0; 1_000_000]);
-        world.settle();
-        world.replies(a);
-    }
-
     for client in [a, b] {
         world.post(client, 2, batch(OpCode::MULTI_READ, vec![on(OpCode::GET_DATA, "/a", &[0]); 70]));
         world.turn(0, Some((client.number, &[])));
