@@ -128,14 +128,21 @@ impl Arbiter {
             _ => (lineage.generation(), self.state.time_of_choice()),
         };
         let backs_choice = matches!(self.position.stance, Stance::Backs(_));
+
         // In doubt, writes that only this member has count as recent, and any others as old.
-        let served_ms = if own.has_served_alone { own.service.latest_ms } else { own.service.earliest_ms };
+        let has_lone_writes = own.has_standalone_writes || self.was_sole_voter;
+        let served_ms = match self.standalone {
+            _ if has_lone_writes => own.service.latest_ms,
+            // A run without writes has replaced the time of this member's last quorum.
+            Some(_) => 0,
+            None => own.service.earliest_ms,
+        };
         let recency = Recency {
             choice_age_ms: facts.wall_ms.saturating_sub(chosen_ms),
             service_age_ms: facts.wall_ms.saturating_sub(served_ms),
             voids: self.position.voids,
             backs_choice,
-            has_served_alone: own.could_lead && (own.has_standalone_writes || self.was_sole_voter),
+            has_served_alone: own.could_lead && has_lone_writes,
             confirmed: self.commitment.confirmed(),
         };
 
@@ -413,9 +420,10 @@ impl Arbiter {
     /// Whether this member's stance lets it help the peer to a quorum.
     pub(super) fn supports(&self, own: &Own, id: ServerId, peer: &Summary) -> bool {
         let generation = peer.lineage.generation();
-        // The winner may itself follow a longer history.
+        // The winner may itself follow a longer history, and drop the sessions of a standalone run.
         let continues = |Peer { summary, .. }: &Peer| {
-            peer.rank >= summary.rank && peer.lineage.relation_to(&summary.lineage) == Relation::Contains
+            let kept = summary.lineage.up_to(summary.rank.1.max(summary.last_write));
+            peer.rank >= summary.rank && peer.lineage.relation_to(&kept) == Relation::Contains
         };
         let has_served_since = |winner: &Peer| self.peers.get(&id).is_some_and(|it| it.served_ms > winner.chosen_ms);
 

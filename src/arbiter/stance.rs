@@ -93,7 +93,9 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
     let has_own_writes = |peer: &Peer| own.relation_of(&peer.summary, own.last_write) == Relation::Contains;
 
     // A member that lags behind the last quorum, or has lost its record of it, shares that quorum's view.
-    let ahead = || candidates().filter(|peer| !peer.has_served_alone() && peer.summary.rank >= own.rank);
+    let is_equal = |other: &Summary| other.rank == own.rank && !own.has_served_alone && !own.forks_from(other);
+    let knows_more = |other: &Summary| other.rank > own.rank || is_equal(other);
+    let ahead = || candidates().filter(|peer| !peer.has_served_alone() && knows_more(&peer.summary));
     let is_open = |peer: &Peer| has_gone_on(own, peer) && ahead().all(|other| other.served_ms <= peer.served_ms);
 
     // A clone of the ensemble has gone on too, and must not stop a majority.
@@ -135,8 +137,11 @@ fn continues_choice(own: &Own, chosen: &Summary, peers: &[&Peer]) -> bool {
     let generation = chosen.lineage.generation();
     let wins = own.rank > chosen.rank || own.rank == chosen.rank && own.has_standalone_writes;
     let is_longer = wins && own.lineage.end() > chosen.lineage.end();
-    let continues = own.lineage.relation_to(&chosen.lineage) == Relation::Contains
-        || !own.forks_from(chosen) && !chosen.lineage.may_have_reused(chosen.lineage.end());
+
+    // All standalone servers count from the same zxid, so their zxids say nothing about a common history.
+    let has_unique_zxids = own.lineage.end().epoch() > 0 && !chosen.lineage.may_have_reused(chosen.lineage.end());
+    let continues =
+        own.lineage.relation_to(&chosen.lineage) == Relation::Contains || has_unique_zxids && !own.forks_from(chosen);
 
     let backers = || peers.iter().filter(|it| it.is_present && it.backs_choice() && it.generation() == generation);
     let is_best = backers().all(|other| (other.summary.rank, other.id) < (own.rank, own.id));
