@@ -46,6 +46,12 @@ impl Peer {
         self.summary.recency.is_some_and(|it| it.backs_choice)
     }
 
+    /// Whether `served_ms` is the time of a quorum. A standalone run adds to the lineage, but not to the rank.
+    pub fn has_served_in_quorum(&self) -> bool {
+        let Summary { rank, lineage, serves, .. } = &self.summary;
+        !self.has_served_alone() && (*serves || rank.0 < 0 || rank.1 >= lineage.end())
+    }
+
     pub fn has_served_alone(&self) -> bool {
         self.summary.recency.is_some_and(|it| it.has_served_alone)
     }
@@ -130,19 +136,13 @@ impl Arbiter {
         let backs_choice = matches!(self.position.stance, Stance::Backs(_));
 
         // In doubt, writes that only this member has count as recent, and any others as old.
-        let has_lone_writes = own.has_standalone_writes || self.was_sole_voter;
-        let served_ms = match self.standalone {
-            _ if has_lone_writes => own.service.latest_ms,
-            // A run without writes has replaced the time of this member's last quorum.
-            Some(_) => 0,
-            None => own.service.earliest_ms,
-        };
+        let served_ms = if own.has_served_alone { own.service.latest_ms } else { own.service.earliest_ms };
         let recency = Recency {
             choice_age_ms: facts.wall_ms.saturating_sub(chosen_ms),
             service_age_ms: facts.wall_ms.saturating_sub(served_ms),
             voids: self.position.voids,
             backs_choice,
-            has_served_alone: own.could_lead && has_lone_writes,
+            has_served_alone: own.could_lead && (own.has_standalone_writes || self.was_sole_voter),
             confirmed: self.commitment.confirmed(),
         };
 
@@ -322,7 +322,7 @@ impl Arbiter {
         let contradicts = |Peer { summary, .. }: &Peer| {
             lacks(theirs, summary, summary.committed) || lacks(summary, theirs, theirs.acknowledged)
         };
-        let is_latest = own.service.earliest_ms <= witness.served_ms && !witness.has_served_alone();
+        let is_latest = own.service.earliest_ms <= witness.served_ms && witness.has_served_in_quorum();
 
         witness.is_present || is_latest && !self.present_peers().any(contradicts)
     }

@@ -95,7 +95,7 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
     // A member that lags behind the last quorum, or has lost its record of it, shares that quorum's view.
     let is_equal = |other: &Summary| other.rank == own.rank && !own.has_served_alone && !own.forks_from(other);
     let knows_more = |other: &Summary| other.rank > own.rank || is_equal(other);
-    let ahead = || candidates().filter(|peer| !peer.has_served_alone() && knows_more(&peer.summary));
+    let ahead = || candidates().filter(|peer| peer.has_served_in_quorum() && knows_more(&peer.summary));
     let is_open = |peer: &Peer| has_gone_on(own, peer) && ahead().all(|other| other.served_ms <= peer.served_ms);
 
     // A clone of the ensemble has gone on too, and must not stop a majority.
