@@ -303,8 +303,8 @@ fn superseded_files_are_restored_on_request() {
     assert_eq!(recover(&[member.name()])["zxid"], "0x200000001");
     assert_eq!(recover(&[member.name(), "--superseded", "--yes"])["zxid"], "0x100000005");
     assert_eq!(member.state().phase, Phase::Chosen { rolls_back: true });
-    assert_eq!((member.start(), member.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
     assert_refused(&[member.name(), "--superseded"], "no superseded-* files");
+    assert_eq!((member.start(), member.storage().load().unwrap().tree.digest()), ((0x1_0000_0005, 2, 1), digest));
 
     let member = TestMember::new(1).log(1, 1..=4, 0).log(1, 5..=6, 0);
     disk::truncate(&RealDisk, &member.dirs, Zxid::new(1, 2), ReadOptions::default()).unwrap();
