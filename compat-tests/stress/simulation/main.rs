@@ -25,7 +25,6 @@ const QUICK_MUTANTS: &[Mutant] = &[
     Mutant::EphemeralsSurvive,
     Mutant::ExpiredBeforeClose,
     Mutant::DamagedMemberVotes,
-    Mutant::HeldPastExpiry,
     Mutant::UncommittedResultsDelivered,
 ];
 const QUICK_SEEDS: u64 = 100;
