@@ -245,7 +245,8 @@ impl Disputes {
         if verdict == Verdict::Confirmed && dispute.verdict != verdict {
             dispute.shuns_until_ms = dispute.shuns_until_ms.max(now_ms + 2 * sync_ms);
         }
-        (dispute.verdict, dispute.leader_agrees) = (verdict, tree_of(dispute.leader) == Some(own));
+        dispute.verdict = verdict;
+        dispute.leader_agrees = tree_of(dispute.leader) == Some(own);
         if verdict == Verdict::Confirmed {
             // These voters reach the same verdict, whatever they have voted for before it.
             dispute.supporters.retain(|id, _| !peer(*id).is_some_and(|it| it.has_dispute() && it.fingerprint == own));

@@ -169,7 +169,8 @@ impl Server {
         live.enable(ConfigFile::new(config, system));
 
         let reload = move |user, is_forced: bool| {
-            let (caller, arguments) = (format!("uid:{user}"), is_forced.then_some("force=true"));
+            let caller = format!("uid:{user}");
+            let arguments = is_forced.then_some("force=true");
             tracing::info!(target: CALLERS, command = "reload", arguments, caller, "running an admin command");
             live.reload(is_forced).map_or_else(|why| json!({ "error": why }), |report| json!(report)).to_string()
         };

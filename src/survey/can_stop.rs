@@ -33,7 +33,8 @@ fn is_quorum(ensemble: &Ensemble, voters: &[&MemberStatus]) -> bool {
 fn broken_link(voters: &[&MemberStatus]) -> Option<([i64; 2], String)> {
     let mut pairs = voters.iter().flat_map(|one| voters.iter().map(move |other| (one, other.id)));
     pairs.find_map(|(one, other)| {
-        let (id, report) = (one.id, one.report.as_ref().filter(|_| one.id != other)?);
+        let id = one.id;
+        let report = one.report.as_ref().filter(|_| one.id != other)?;
         if let Some((_, why)) = report.failed_handshakes.iter().flatten().find(|(peer, _)| *peer == other) {
             return Some((
                 [id, other],

@@ -342,7 +342,8 @@ fn own_warnings(member: &MemberStatus) -> Vec<String> {
 fn spread_warning(members: &[MemberStatus]) -> Option<String> {
     let counts =
         Vec::from_iter(members.iter().filter(|one| one.voter && one.takes_clients()).filter_map(|one| one.clients));
-    let (least, most) = (counts.iter().min()?, counts.iter().max()?);
+    let least = counts.iter().min()?;
+    let most = counts.iter().max()?;
     (most - least >= SPREAD_MIN && most / 3 > *least)
         .then(|| format!("the clients are spread unevenly, from {least} to {most} for a voter; see oxkeeper rebalance"))
 }

@@ -34,7 +34,8 @@ impl Goal {
             Goal::Even(percent) => {
                 let mean = counts.values().sum::<usize>() as f64 / counts.len() as f64;
                 let slack = mean * f64::from(percent) / 100.0;
-                let (source, target) = (counts[&from] as f64, counts[&to] as f64);
+                let source = counts[&from] as f64;
+                let target = counts[&to] as f64;
                 source > target + 1.0 && source > mean && (source > mean + slack || target < mean - slack)
             }
         }

@@ -270,7 +270,8 @@ fn a_member_without_a_record_of_its_service_yields_to_a_choice_of_1_0_after_its_
         (FOREIGN, OURS - 1, None, false),
     ] {
         let (mut world, mut chosen) = (member(|_| {}).start(), peer(time_ms, &[2]));
-        (chosen.choice, chosen.lineage) = (choice, chosen.lineage.in_generation(chosen_ms));
+        chosen.choice = choice;
+        chosen.lineage = chosen.lineage.in_generation(chosen_ms);
         stands(&mut world, 2, &chosen);
         assert_eq!(own_vote(&world) == (Zxid::ZERO, -1), yields, "{chosen:?}");
         if yields {

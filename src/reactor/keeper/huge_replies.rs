@@ -92,7 +92,8 @@ mod tests {
     #[test]
     fn a_holder_is_overdue_only_after_its_timeout_and_while_another_waits() {
         let slot = Arc::new(HugeReplySlot::default());
-        let (mut holder, mut other) = (HugeReply::Wanted, HugeReply::Wanted);
+        let mut holder = HugeReply::Wanted;
+        let mut other = HugeReply::Wanted;
         assert!(holder.begin_read(&slot, 100).is_some());
         assert!(!holder.is_overdue(50, 151));
 

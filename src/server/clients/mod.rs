@@ -103,7 +103,8 @@ impl Ports {
         }
         let mut listeners = Some(self.listeners);
         (0..driver.mailboxes.len()).try_for_each(|id| {
-            let (shared, listeners) = (shared.clone(), listeners.take());
+            let shared = shared.clone();
+            let listeners = listeners.take();
             let run = move || reactor_thread::run(id, shared, listeners);
             run_or_exit(format!("reactor-{id}"), "a client I/O thread", run)
         })

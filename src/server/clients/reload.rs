@@ -80,7 +80,8 @@ impl ClientSettings {
 
 impl Part for ClientSettings {
     fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
-        let (config, old) = (&*reload.config, self.current().settings);
+        let config = &*reload.config;
+        let old = self.current().settings;
         let name = &config.sasl_server_config;
 
         let section = jaas::section(config, name)?;

@@ -85,7 +85,8 @@ pub(super) fn with_peer(context: Arc<ClientConfig>, names: NameChecks, peer: &Me
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.set_nodelay(true)?;
 
-    let (hosts, address) = (hosts(peer), socket.peer_addr()?.ip());
+    let hosts = hosts(peer);
+    let address = socket.peer_addr()?.ip();
     let mut tls = ClientConnection::new(context, server_name(&hosts[0], address)).map_err(refusal)?;
     while tls.is_handshaking() {
         tls.complete_io(&mut socket).map_err(explain)?;

@@ -18,7 +18,8 @@ const NOT_NAMED: &str = "Not authorized: clients of this server must authenticat
 /// The caller, with the identities of its address and of its `Authorization` header. Invalid credentials add no
 /// identity.
 pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
-    let (mut policy, running) = (shared.policy(), shared.running.get());
+    let mut policy = shared.policy();
+    let running = shared.running.get();
     let mut identities = authenticate(shared, request).unwrap_or_default();
     identities.extend(peer(shared, request).map(auth::ip_identity).filter(|own| !identities.contains(own)));
     let moved_to = running.and_then(|running| running.runner.moved_to());

@@ -120,7 +120,8 @@ pub(super) async fn run(shared: &Shared, command: &'static Command, post: bool, 
     };
     viewer(shared, &request).log_change(command.name, request.uri().query());
 
-    let (runner, live) = (running.runner.clone(), running.driver.live.clone());
+    let runner = running.runner.clone();
+    let live = running.driver.live.clone();
     let work = async move {
         let (status, mut fields, error) = match perform(action, &runner, &live).await {
             Ok(fields) => (StatusCode::OK, fields, None),

@@ -256,7 +256,9 @@ impl AdminServer {
             .enable_all()
             .build()
             .map_err(|error| ServerError::System { what: "runtime", error })?;
-        let (serving, ending, tls) = (shared.clone(), end.clone(), https.clone());
+        let serving = shared.clone();
+        let ending = end.clone();
+        let tls = https.clone();
         let limits = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
         thread("admin".into(), move || {
             let idle = serving.settings.idle;

@@ -36,7 +36,8 @@ pub(in crate::server) fn reserve_election_port(
     me: ServerId,
 ) -> Result<Vec<Reservation>, (HostPort, io::Error)> {
     let addresses = ports::election(config, &AddressBook::new(config, me));
-    let (mut reserved, mut obstacles) = (Vec::new(), Vec::new());
+    let mut reserved = Vec::new();
+    let mut obstacles = Vec::new();
 
     for (host, port) in &addresses {
         let found = resolver::look_up_quickly(if host.is_empty() { "0.0.0.0" } else { host }, *port);
