@@ -13,6 +13,8 @@ mod bench;
 mod dev;
 #[path = "features/disk.rs"]
 mod disk;
+#[path = "features/embedded/main.rs"]
+mod embedded;
 #[path = "features/limits.rs"]
 mod limits;
 #[path = "features/metrics.rs"]

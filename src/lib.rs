@@ -32,7 +32,7 @@
 //!     assert_eq!(stat.version, 0);
 //!
 //!     client.close().await?;
-//!     server.stop()?; // Returns when all accepted writes are on disk.
+//!     server.stop()?; // Returns when all accepted writes are on disk, and the port and the directory are free.
 //!     Ok(())
 //! }
 //! ```

@@ -160,12 +160,12 @@ impl Shutdown {
     }
 }
 
-/// Runs until a signal arrives or the transaction log fails. Returns the exit code.
+/// Runs until a signal arrives or the server fails. Returns the exit code.
 fn run(server: Server, shutdown: &Shutdown) -> Result<u8, ServerError> {
     shutdown.state().close = Some(Box::new(server.closer()));
     // A member is ready without a quorum, which cannot form before the other members have started.
     systemd::notify("READY=1\nSTATUS=The data is loaded and the ports are open");
-    server.wait()?;
+    server.wait_for_result()?;
     Ok(shutdown.state().code)
 }
 

@@ -66,7 +66,8 @@ const RULES: &[(&str, &str)] = &[
     ("commands::subtree", "wire client"),
     (
         "commands::cli",
-        "wire config os security::tls telemetry::admin commands::terminal client commands::subtree commands::output_file",
+        "wire config os security::tls telemetry::admin commands::terminal client commands::subtree commands::output_file \
+         survey",
     ),
     ("commands::connect", "config security::tls client commands::cli"),
     ("commands::http", "os security::tls client survey commands::connect"),
@@ -103,8 +104,14 @@ const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";
 const IMPURE_WORDS: &str = "Mutex RwLock Condvar SystemTime Instant TcpStream TcpListener UdpSocket tokio mio:: crossbeam \
      rand::random rand::rng( rand::fill ThreadRng OsRng from_os_rng";
 
+/// Comments and blank lines do not count towards these limits.
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
+
+/// The modules of `member` that may extend `Step`, which can change the whole member. No other may name it, except the
+/// root, which creates it.
+const STEP_MODULES: &str = "step lifecycle election reconfig packets broadcast writes supervision";
+const STEP_METHODS_MAX: usize = 120;
 
 /// Whether `path` is, or is inside, one of the space-separated `modules`.
 fn is_in(path: &[String], modules: &str) -> bool {
@@ -225,6 +232,26 @@ fn functions_of_the_member_and_the_server_are_short() {
     }));
 }
 
+fn step_violation(module: &Module) -> Option<String> {
+    let is_allowed = match &module.path[1..] {
+        [] => module.impl_blocks("Step").is_empty(),
+        [name] if STEP_MODULES.split(' ').any(|listed| listed == name) => true,
+        _ => !module.text().split(|c: char| !c.is_alphanumeric()).any(|word| word == "Step"),
+    };
+
+    (!is_allowed).then(|| format!("{}: take the parts that the code needs, not Step", module.file.display()))
+}
+
+#[test]
+fn step_stays_small_and_in_its_files() {
+    let mut modules = modules();
+    modules.retain(|module| is_in(&module.path, "member"));
+    assert_none(modules.iter().filter_map(step_violation));
+
+    let methods: usize = modules.iter().flat_map(|module| module.impl_blocks("Step")).sum();
+    assert!((1..=STEP_METHODS_MAX).contains(&methods), "Step has {methods} methods: move rules into its parts");
+}
+
 #[test]
 fn the_checks_find_violations() {
     let module = |path: &str, text: &str| {
@@ -242,6 +269,15 @@ fn the_checks_find_violations() {
         assert_eq!(import_violations(&module(path, text)).len(), 1, "{path}: {text}");
     }
     assert_eq!(purity_violations(&module("member", "use std::{fmt, fs::File};")).len(), 1);
+
+    let extension = "impl<S> Step<'_, S> {\n    fn one() {}\n    fn two() {}\n}\nfn free() {}";
+    assert_eq!(module("member::writes", extension).impl_blocks("Step"), [2]);
+    assert_eq!(step_violation(&module("member::writes", extension)), None);
+    for path in ["member", "member::lease", "member::supervision::facts"] {
+        assert!(step_violation(&module(path, extension)).is_some(), "{path}");
+    }
+    assert!(step_violation(&module("member::lease", "fn renew(step: &mut Step<S>) {}")).is_some());
+
     let server = [
         module("server", "use disk::log::Log;"),
         module("server::admin", "use super::peers;"),
@@ -298,7 +334,7 @@ fn no_file_is_too_long() {
         if path.is_dir() {
             paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let lines = fs::read_to_string(&path).unwrap().lines().count();
+            let lines = source::code_lines(&fs::read_to_string(&path).unwrap()).len();
             assert!(lines <= FILE_LINES_MAX, "{} has {lines} lines: split it", path.display());
         }
     }

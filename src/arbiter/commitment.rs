@@ -82,9 +82,10 @@ impl Commitment {
         self.is_unsaved = true;
     }
 
-    /// The data is about to be replaced.
-    pub fn forget(&mut self) {
-        *self = Commitment { is_file_ahead: true, service: self.service, ..Commitment::default() };
+    /// The data is about to be replaced by a history that has this member's transactions up to `shared`.
+    pub fn forget_after(&mut self, shared: Zxid) {
+        let known = Committed { zxid: shared.0, ..Committed::default() };
+        *self = Commitment { known, is_file_ahead: true, service: self.service, ..Commitment::default() };
     }
 }
 
@@ -116,6 +117,23 @@ impl Arbiter {
 
             let committed = Committed { served: *service, ..found.unwrap_or_else(|| self.commitment.known.clone()) };
             self.changes.push(Change::SaveCommitted(committed));
+        }
+    }
+
+    /// A leader's snapshot has no time. Without this record, a member that stops between its sync and its service would
+    /// seem to have served until its next start, and would cancel a later choice.
+    pub(super) fn date_snapshot(&mut self, facts: &Facts<'_>) {
+        let last = facts.data.last_transaction();
+        let service = self.commitment.service;
+
+        // The sync that carries out a choice must not cancel it.
+        let leader = self.peers.get(&self.sync.leader);
+        let is_choice = leader.is_some_and(|it| it.summary.choice.is_some() || it.backs_choice());
+        let latest_ms = if is_choice { service.latest_ms } else { facts.wall_ms };
+
+        if self.settings.is_enabled && last.0 > service.zxid && facts.data.last_time_ms().is_none() {
+            let served = Service { latest_ms, zxid: last.0, ..service };
+            self.changes.push(Change::SaveCommitted(Committed { served, ..self.commitment.record() }));
         }
     }
 

@@ -55,7 +55,8 @@ impl Data for Tree {
 
     fn describe(&self) -> Committed {
         let nodes = Vec::from_iter(top_level(self).take(Committed::NODES_MAX));
-        let is_complete = top_level(self).nth(Committed::NODES_MAX).is_none();
+        // A tree that no client has changed has nothing to protect, so no snapshot must contradict it (R4).
+        let is_complete = self.last_write() > Zxid::ZERO && top_level(self).nth(Committed::NODES_MAX).is_none();
         Committed {
             zxid: self.last_transaction().0,
             creations: root(self).stat.cversion,
@@ -95,7 +96,24 @@ fn top_level(tree: &Tree) -> impl Iterator<Item = (i64, i64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::proto::OpCode;
     use crate::wire::proto::records::StatPersisted;
+    use crate::wire::proto::txn::{Txn, TxnHeader};
+
+    #[test]
+    fn no_snapshot_contradicts_a_history_of_sessions() {
+        let mut foreign = Tree::new(Default::default(), false);
+        foreign.restore_node("", None, -1, StatPersisted { cversion: 1, pzxid: 1, ..Default::default() }).unwrap();
+        foreign.restore_node("/foreign", None, -1, StatPersisted { czxid: 1, ..Default::default() }).unwrap();
+
+        let session = (OpCode::CREATE_SESSION, Txn::CreateSession { timeout_ms: 4000 });
+        let write = (OpCode::SET_DATA, Txn::SetData { path: Some("/".into()), data: Some(b"new"), version: 1 });
+        let mut own = Tree::new(Default::default(), false);
+        for (zxid, (op, txn), is_protected) in [(1, session, false), (2, write, true)] {
+            own.apply(&TxnHeader { client_id: 7, cxid: 0, zxid, time_ms: 0, op: op.0 }, &txn, None);
+            assert_eq!(foreign.contradicts(&own.describe()), is_protected);
+        }
+    }
 
     #[test]
     fn a_root_whose_counter_has_stopped_is_no_sign_of_another_history() {

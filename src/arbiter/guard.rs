@@ -74,6 +74,11 @@ impl Guard {
         let choose =
             format!("stop all members, run `oxkeeper recover --yes {config_file}` here, and start this member first");
         let rejoin = format!("stop this member and run `oxkeeper recover --rejoin --yes {config_file}`");
+        let recover_elsewhere = format!(
+            "stop all members, run `oxkeeper recover --yes {config_file}` on the one with the newest data (adjust the \
+             path), and start that one first. It can lose writes; without --yes, it only shows its plan"
+        );
+
         match self {
             Guard::Damaged(why) => format!(
                 "this member's data is damaged ({why}). It does not vote, and takes a snapshot from the leader as soon as a \
@@ -105,12 +110,12 @@ impl Guard {
             ),
             Guard::NoDatabase => format!(
                 "this member has no data and does not vote (db.autocreate=false). It takes a snapshot from the leader as \
-                 soon as a quorum of the other members has one. If that cannot happen, {recover}. Run `oxkeeper init` only \
-                 for a new ensemble, in which no member has data"
+                 soon as a quorum of the other members has one. If that cannot happen, {recover_elsewhere}. Run \
+                 `oxkeeper init` only for a new ensemble, in which no member has data"
             ),
             Guard::Empty(leader) => format!(
                 "this member has no data and may have lost committed writes, so server.{leader} leads only with a quorum \
-                 of other voters, or when all voters take part. {MISSING_VOTERS}, {recover}"
+                 of other voters, or when all voters take part. {MISSING_VOTERS}, {recover_elsewhere}"
             ),
             Guard::EmptyVoters(ids) => format!(
                 "the voters {ids:?} have no data or incomplete data, or wait for a restored member, and do not count: a \

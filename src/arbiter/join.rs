@@ -12,6 +12,8 @@ use crate::lineage::{Lineage, Relation};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 
+const SALVAGED: &str = "its tree has partly applied transactions";
+
 /// A LEADERINFO packet, and the election that has led to it.
 pub struct Offer {
     pub vote: Vote,
@@ -52,6 +54,8 @@ pub(super) struct Sync {
     lineage: Option<Lineage>,
     /// The lineages show that this member loses nothing that it must keep.
     pub is_verified: bool,
+    /// This member's last committed write, if the leader has it.
+    shared_write: Option<Zxid>,
     /// A quorum already follows this leader.
     pub is_established: bool,
     /// The leader itself has said that no quorum has compared its tree without this member.
@@ -98,6 +102,11 @@ impl Arbiter {
         }
         self.sync.is_verified =
             self.gives_way() || summary.is_some_and(|it| own.relation_of(it, own.committed) == Relation::Contains);
+
+        let write = own.last_write.min(own.committed);
+        let is_shared = summary.is_some_and(|it| own.relation_of(it, write) == Relation::Contains);
+        self.sync.shared_write = Some(write).filter(|it| is_shared && *it > Zxid::ZERO && it.counter() > 0);
+
         Ok(self.answer(facts, &offer))
     }
 
@@ -179,6 +188,7 @@ impl Arbiter {
             }
             _ => match self.incompleteness() {
                 Some(why) if !is_prefix || facts.is_partial => (why, lacks_writes),
+                _ if self.state.is_salvaged => (SALVAGED.into(), lacks_writes || leader.is_none()),
                 _ if leader.is_some_and(clashes) => {
                     ("the leader has other transactions with the same zxids".into(), lacks_writes)
                 }
@@ -202,6 +212,10 @@ impl Arbiter {
         if !may_count && epoch >= 0 && self.data_guard().is_none() {
             self.guard = Some(Guard::Empty(self.sync.leader));
         }
+        if self.state.is_salvaged && offer.summary.is_none() {
+            self.guard = Some(Guard::Incomplete(SALVAGED.into()));
+        }
+
         let abstention = match standing {
             Standing::Damaged => Some(-1),
             _ if self.sync.replacement.is_some() || !may_count && !is_understood => Some(epoch.min(0) as i32),
@@ -289,6 +303,7 @@ impl Arbiter {
         }
         let dispute = self.disputes.end_by_snapshot();
         self.begin_changes();
+        self.state.standalone_after = None;
 
         // A snapshot does not record which epochs led to it, so a crash right after its installation would lose them.
         let leaders = self.sync.lineage.as_ref().map(|leaders| leaders.up_to(zxid).in_generation(0));
@@ -300,7 +315,6 @@ impl Arbiter {
             let shared = if self.sync.is_verified { self.commitment.zxid() } else { Zxid::ZERO };
 
             self.state.lineage = continued.unwrap_or_else(|| own.up_to(shared.min(zxid)));
-            self.state.standalone_after = None;
             return self.save();
         };
 
@@ -310,10 +324,11 @@ impl Arbiter {
         self.repairs += 1;
         // A repair that is interrupted must not leave this member open to a foreign leader.
         if !self.sync.is_verified || self.gives_way() {
-            self.commitment.forget();
+            self.commitment.forget_after(self.sync.shared_write.filter(|it| *it <= zxid).unwrap_or_default());
         }
 
         self.state.disputed = None;
+        self.state.is_salvaged = false;
         self.state.phase = Phase::Replacing(reason.clone());
         self.state.lineage = leaders.unwrap_or_default();
 
@@ -338,6 +353,8 @@ impl Arbiter {
     /// On a leader or an observer master: whether a DIFF could leave a learner at `last` with another tree.
     pub fn must_send_snapshot(&self, facts: &Facts<'_>, last: Zxid, has_extension: bool) -> bool {
         self.settings.is_enabled
-            && (facts.is_partial || !has_extension && self.lineage(facts.data).may_have_reused(last))
+            && (facts.is_partial
+                || self.state.is_salvaged
+                || !has_extension && self.lineage(facts.data).may_have_reused(last))
     }
 }

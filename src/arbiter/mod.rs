@@ -314,6 +314,9 @@ impl Arbiter {
     pub fn enter_epoch(&mut self, facts: &Facts<'_>, epoch: i64, leads: bool) {
         self.protect_standalone_writes(facts);
         self.lower_committed_if_due();
+        if !leads {
+            self.date_snapshot(facts);
+        }
         self.changes.push(Change::WriteEpoch(EpochFile::Current, epoch));
 
         if let Some(why) = self.incompleteness() {
@@ -348,6 +351,7 @@ impl Arbiter {
         self.state.server_lists.clear();
         own_list.or(leaders_list.as_ref()).into_iter().for_each(|list| self.add_list(list));
         self.state.phase = Phase::Settled;
+        self.state.is_salvaged = false;
         self.save();
 
         self.was_sole_voter = false;

@@ -2,8 +2,36 @@
 //! [`super::peers`] evaluates it again whenever a peer's summary changes. `docs/contributing/whose-data-counts.md`
 //! has the same rule numbers.
 //!
-//! Zab's order decides unless a rule here applies. A time never orders two histories. It only tells whether this member
-//! has served since an event, and each member measures its own times.
+//! A *summary* is what a voter tells the others about its data. A *write* is a transaction with which a client has
+//! changed a znode. The *rank* is Zab's order, by epoch and zxid. A *choice* is data that the operator has named with
+//! `recover` or `restore --replace`. It is *pending* until it is first served, and then begins a later *generation*.
+//! A member that *gives way* is no candidate, and takes the winner's data.
+//!
+//! The higher rank wins unless one of these rules applies:
+//!
+//! - Rule 1: if a peer serves with a quorum, rules 2 to 5 ignore the peers that do not serve.
+//! - Rule 2: a member that has not served since the operator's command gives way to the choice, also after that has
+//!   been served. If any member has served since the command, or a quorum serves, a pending choice is cancelled, and
+//!   its data competes like any other.
+//! - Rule 3: while a `recover` without flags is pending, a member with a longer copy of the chosen history may lead
+//!   instead.
+//! - Rule 4 applies if Zab's order would drop a peer's writes, and no quorum has served since that peer did. If the peer
+//!   has all of this member's writes, this member gives way. Otherwise it waits for the operator, provided that the peer
+//!   has served alone or has a later generation. A choice ends the wait.
+//! - Rule 5: a member gives way to a peer that serves or ranks higher, if that costs it sessions but no write.
+//!
+//! Three more rules also apply when a member joins an established leader. A Java leader sends no summary, so
+//! `stock_leader` applies them to what its DIFF, TRUNC or SNAP sync reveals.
+//!
+//! - Rule 6, in `peers`: unless it gives way, a member follows no leader that lacks its committed transactions.
+//! - Rule 7, in `join`, replaces rule 6 for the writes of a standalone run: unless it gives way, a member gives them up
+//!   only for a quorum that serves other writes in their place.
+//! - Rule 8, in `join`: if the leader may lack some of its writes, the member moves its files to `kept-N`.
+//!
+//! If the histories are equal but the trees differ, `dispute` lets the majority decide.
+//!
+//! A time never orders two histories. It only tells whether this member has served since an event, and each member
+//! measures its own times.
 
 use super::peers::Peer;
 use crate::consensus::summary::{Standing, Summary};
@@ -52,7 +80,7 @@ pub(super) struct Own {
 }
 
 impl Own {
-    /// In doubt it has.
+    /// An uncertain time of service counts as the latest possible one.
     pub fn has_served_since(&self, at_ms: i64) -> bool {
         self.service.latest_ms > at_ms.max(0) && !mutant::is(Mutant::ForgottenChoiceWins)
     }
@@ -62,7 +90,8 @@ impl Own {
         peer.lineage.relation_to(&self.lineage.ending_at(end))
     }
 
-    /// A vote may be old, and a leader's history grows. So a peer's end counts only if it would win the election.
+    /// Whether the peer would win the election. If a peer of a lower rank seems to lack this member's
+    /// transactions, it may have received them since it sent its summary.
     pub fn is_outranked_by(&self, peer: &Summary) -> bool {
         peer.rank > self.rank.max((self.committed.epoch().into(), self.committed))
     }
@@ -74,7 +103,7 @@ impl Own {
 }
 
 pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
-    // Rule 1: a quorum that serves is not disturbed.
+    // Rule 1: if a peer serves with a quorum, rules 2 to 5 ignore the peers that do not serve.
     let has_quorum = peers.iter().any(|peer| peer.summary.serves && !peer.is_outsider);
     let peers = Vec::from_iter(peers.iter().copied().filter(|peer| peer.summary.serves || !has_quorum));
 
@@ -90,21 +119,29 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
     }
 
     let candidates = || peers.iter().filter(|peer| may_win(own, peer));
-    let has_own_writes = |peer: &Peer| own.relation_of(&peer.summary, own.last_write) == Relation::Contains;
+    let contains_our_writes = |peer: &Peer| own.relation_of(&peer.summary, own.last_write) == Relation::Contains;
 
-    // A member that lags behind the last quorum, or has lost its record of it, shares that quorum's view.
+    // This member may lag behind the last quorum, or have lost its record of it. So rule 4 is also settled if a member
+    // that is level with it or ahead has served in a quorum after the peer.
     let is_equal = |other: &Summary| other.rank == own.rank && !own.has_served_alone && !own.forks_from(other);
     let knows_more = |other: &Summary| other.rank > own.rank || is_equal(other);
     let ahead = || candidates().filter(|peer| peer.has_served_in_quorum() && knows_more(&peer.summary));
-    let is_open = |peer: &Peer| has_gone_on(own, peer) && ahead().all(|other| other.served_ms <= peer.served_ms);
+    let is_unresolved =
+        |peer: &Peer| has_writes_at_risk(own, peer) && ahead().all(|other| other.served_ms <= peer.served_ms);
 
-    // A clone of the ensemble has gone on too, and must not stop a majority.
+    // Rule 4 waits only for a peer that has served alone or has a later generation. Any other may come from a second
+    // ensemble that began as a copy of this one, and must not stop a majority.
     let is_rival = |peer: &Peer| peer.has_served_alone() || peer.generation() > own.lineage.generation();
-    if let Some(rival) = candidates().find(|peer| is_rival(peer) && is_open(peer) && !has_own_writes(peer)) {
+    if let Some(rival) = candidates().find(|peer| is_rival(peer) && is_unresolved(peer) && !contains_our_writes(peer)) {
         return Stance::Waits(rival.id);
     }
 
-    let winners = candidates().filter(|it| is_open(it) && has_own_writes(it) || lacks_only_sessions(own, it));
+    // Rule 5 applies only if no peer of a higher rank has all of this member's commits, including its sessions.
+    let complete = candidates().filter(|peer| own.relation_of(&peer.summary, own.committed) == Relation::Contains);
+    let complete_rank = complete.map(|peer| peer.summary.rank).max();
+    let replaces_sessions = |peer: &Peer| lacks_only_sessions(own, peer) && Some(peer.summary.rank) >= complete_rank;
+
+    let winners = candidates().filter(|it| is_unresolved(it) && contains_our_writes(it) || replaces_sessions(it));
     let winner = winners.max_by_key(|peer| (peer.summary.rank, peer.id));
     winner.map_or(Stance::Ordinary, |peer| Stance::GivesWay(Winner::Member(peer.id)))
 }
@@ -118,8 +155,8 @@ fn may_win(own: &Own, peer: &Peer) -> bool {
     stands && theirs.choice.is_none() && !peer.backs_choice() && !is_replaced
 }
 
-/// Rule 2: the operator's choice replaces the data of every member that has not served since the command. Once it has
-/// been served, it is a later generation, which binds even after its member has stopped.
+/// Rule 2: the operator's choice replaces the data of every member that has not served since the command. A pending
+/// choice binds only while its member runs. Once it has been served, its generation binds even if that member stops.
 fn is_bound_by(own: &Own, peer: &Peer) -> bool {
     let is_later = peer.generation() > own.lineage.generation();
     let has_data = own.is_damaged || own.lineage.end() > Zxid::ZERO || own.rank.0 > 0;
@@ -138,15 +175,17 @@ fn continues_choice(own: &Own, chosen: &Summary, peers: &[&Peer]) -> bool {
     let wins = own.rank > chosen.rank || own.rank == chosen.rank && own.has_standalone_writes;
     let is_longer = wins && own.lineage.end() > chosen.lineage.end();
 
-    // All standalone servers count from the same zxid, so their zxids say nothing about a common history.
-    let has_unique_zxids = own.lineage.end().epoch() > 0 && !chosen.lineage.may_have_reused(chosen.lineage.end());
+    // No quorum has agreed on a standalone server's zxids, so they say nothing about a common history.
+    let end = chosen.lineage.end();
+    let has_unique_zxids = end.epoch() > 0 && !chosen.lineage.may_have_reused(end) && !own.has_standalone_writes;
     let continues =
         own.lineage.relation_to(&chosen.lineage) == Relation::Contains || has_unique_zxids && !own.forks_from(chosen);
 
     let backers = || peers.iter().filter(|it| it.is_present && it.backs_choice() && it.generation() == generation);
     let is_best = backers().all(|other| (other.summary.rank, other.id) < (own.rank, own.id));
 
-    chosen.choice == Some(false)
+    let keeps_later_transactions = chosen.choice == Some(false);
+    keeps_later_transactions
         && generation >= own.lineage.generation()
         && own.could_lead
         && is_longer
@@ -168,14 +207,15 @@ fn has_other_writes(own: &Own, peer: &Peer) -> bool {
 
 /// Rule 4: whether the peer has taken writes that Zab's order would drop. That is settled if this member has served in
 /// a quorum since.
-fn has_gone_on(own: &Own, peer: &Peer) -> bool {
+fn has_writes_at_risk(own: &Own, peer: &Peer) -> bool {
     let theirs = &peer.summary;
     let is_settled = own.service.earliest_ms > peer.served_ms && !own.has_served_alone && own.last_write > Zxid::ZERO;
     if is_settled || theirs.serves || !has_other_writes(own, peer) || mutant::is(Mutant::RivalWritesIgnored) {
         return false;
     }
 
-    // A leader drops only proposals that no quorum has logged. A server alone cannot know which those are.
+    // In an ensemble, only this member's commits count. If either member has run alone, this one's whole log does,
+    // because no leader has decided which of its proposals to drop.
     let is_alone = peer.has_served_alone() || own.has_standalone_writes;
     match own.relation_of(theirs, if is_alone { own.lineage.end() } else { own.committed }) {
         // Another ensemble's directory must not stop this one.
@@ -186,7 +226,8 @@ fn has_gone_on(own: &Own, peer: &Peer) -> bool {
     }
 }
 
-/// Rule 5: a fork in which no client of this member has changed a znode is not worth a guard.
+/// Rule 5: if a peer that serves or ranks higher lacks some of this member's commits but none of its writes, this member
+/// gives way instead of refusing to serve.
 fn lacks_only_sessions(own: &Own, peer: &Peer) -> bool {
     let theirs = &peer.summary;
     let is_better = || (theirs.rank, peer.id) > (own.rank, own.id) && !has_other_writes(own, peer);

@@ -5,6 +5,7 @@ use super::{Error, Event, Options, Reply, Session, connect_request, session_of};
 use crate::wire::jute::{Decode, Reader};
 use crate::wire::proto::records::{ReplyHeader, WatcherEvent};
 use crate::wire::proto::{ErrorCode, OpCode};
+use bytes::BytesMut;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -16,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::client::TlsStream;
+use tokio_util::codec::{Decoder, LengthDelimitedCodec};
 
 /// The maximum number of requests in one write batch.
 const BATCH_MAX: usize = 256;
@@ -127,7 +129,9 @@ async fn serve(
     inbox: &mut mpsc::Receiver<Request>,
     ping_after: Duration,
 ) -> Result<(), Error> {
-    let mut input = Vec::with_capacity(READ_BYTES);
+    // Not a `FramedRead`, which would hide the progress of a long reply from the read timeout.
+    let mut frames = LengthDelimitedCodec::builder().max_frame_length(FRAME_MAX).new_codec();
+    let mut input = BytesMut::with_capacity(READ_BYTES);
     let mut batch = Vec::new();
     let (mut written, mut unflushed) = (0, false);
     let mut ping_at = Instant::now() + ping_after;
@@ -155,7 +159,9 @@ async fn serve(
                 if count? == 0 {
                     return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
                 }
-                link.handle_input(&mut input)?;
+                while let Some(frame) = frames.decode(&mut input)? {
+                    link.handle_frame(&frame)?;
+                }
                 input.reserve(READ_BYTES);
                 read_deadline = Instant::now() + read_timeout;
             }
@@ -210,26 +216,6 @@ impl Link {
         self.out.extend_from_slice(&xid.to_be_bytes());
         self.out.extend_from_slice(&op.0.to_be_bytes());
         self.out.extend_from_slice(body);
-    }
-
-    /// Handles and removes the complete frames in `input`. A partial frame stays.
-    fn handle_input(&mut self, input: &mut Vec<u8>) -> Result<(), Error> {
-        let mut done = 0;
-        while let Some((head, rest)) = input[done..].split_first_chunk::<4>() {
-            let length = u32::from_be_bytes(*head) as usize;
-            if length > FRAME_MAX {
-                return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("invalid response length: {length} bytes"),
-                )
-                .into());
-            }
-            let Some(frame) = rest.get(..length) else { break };
-            self.handle_frame(frame)?;
-            done += 4 + length;
-        }
-        input.drain(..done);
-        Ok(())
     }
 
     fn handle_frame(&mut self, frame: &[u8]) -> Result<(), Error> {

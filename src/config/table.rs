@@ -376,8 +376,9 @@ methods {
     client_cert_reload: bool = Key::prop("client.certReload", Truth, "false", JvmOnly),
         "Reload changed key stores and trust stores at run time. Oxkeeper always does.";
     fips_mode: bool = Key::prop("fips-mode", Truth, "true", Now),
-        "No effect on the server, which verifies host names in both modes. With true, the shell requires a certificate to name the \
-         host as it was typed, and oxkeeper 4lw and top skip the check, as Apache's tools do. With false, the IP address may match.";
+        "With true, a member uses no reverse DNS to verify a member that it connects to, the shell requires a \
+         certificate to name the host as it was typed, and oxkeeper 4lw and top skip the check, as Apache's tools do. \
+         With false, the IP address may match in these tools. Members verify host names in both modes.";
     ssl_key_store_location: Option<PathBuf> = Key::prop("ssl.keyStore.location", Path, "", Now),
         "File with the server's key and certificates.";
     ssl_key_store_password: Option<SecretText> = Key::prop("ssl.keyStore.password", Secret, "", Now),

@@ -45,7 +45,7 @@ pub use procedures::recovery::replay::{
 pub(crate) use procedures::recovery::verdict::{EpochRepair, Shortfall, misplaced_logs};
 pub(crate) use procedures::replace::{KEPT_REASON, kept};
 pub use procedures::snapshot_schedule::SnapshotPolicy;
-#[cfg(any(test, feature = "simulation"))]
+#[cfg(test)]
 pub(crate) use procedures::supersede::INCOMPLETE;
 pub use procedures::supersede::{
     begin_copy, end_copy, forget_outdated, forget_superseded, is_incomplete, remove_unfinished, supersede,

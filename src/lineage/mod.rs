@@ -184,6 +184,11 @@ impl Lineage {
     /// Gives the transactions after `after` an entry of their own, because a standalone server has reused zxids that
     /// the ensemble may have assigned too. `digest` is that of the resulting tree.
     pub fn with_standalone_run(mut self, after: Zxid, digest: u64) -> Lineage {
+        // A run that begins its entry is identified by its first transaction. If a snapshot hides that one, the digest
+        // identifies the rest.
+        let is_hidden = self.entries.last().is_some_and(|entry| entry.start == after && entry.id.is_none());
+        let after = if is_hidden { after.next() } else { after };
+
         let Some(entry) = self.entries.last_mut().filter(|entry| entry.start < after && after < entry.last) else {
             return self;
         };

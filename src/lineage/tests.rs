@@ -83,6 +83,16 @@ fn a_standalone_run_continues_only_the_history_before_it() {
 }
 
 #[test]
+fn a_standalone_run_on_an_empty_tree_is_recognized_without_its_log() {
+    let transactions = history(&[(0, 1, 6)]);
+    let run = observed(&transactions, 6).with_standalone_run(Zxid::ZERO, 7);
+
+    assert_eq!(run.clone().led_to(Zxid::new(2, 9)).relation_to(&run), Relation::Contains);
+    assert_eq!(run.merged(&observed(&transactions, 0)).unwrap().relation_to(&run), Relation::Contains);
+    assert_ne!(of(&[(0, 2, 9)]).relation_to(&run), Relation::Contains);
+}
+
+#[test]
 fn partial_knowledge_never_gives_a_wrong_answer() {
     let mut random = SmallRng::seed_from_u64(1);
     let mut epochs = |first: u32, leader| {

@@ -29,13 +29,20 @@ pub struct Contacts {
 impl Member {
     /// `None` on a standalone server.
     pub fn contacts(&self, now: Now) -> Option<Contacts> {
-        let (quorum, now_ms, times) = (self.quorum.as_ref()?, now.ms(), self.settings.health);
-        let proof_age_ms = self.read_age_ms(now_ms).filter(|age_ms| *age_ms < times.sick_after_ms());
-        let (leader, epoch) = (proof_age_ms.and(self.elected()), i64::from(self.status.epoch_start.epoch()));
+        let quorum = self.quorum.as_ref()?;
+        let now_ms = now.ms();
+        let times = self.settings.health;
+
+        let proof_age_ms =
+            self.clients.leases.read_age_ms(&self.status, now).filter(|age_ms| *age_ms < times.sick_after_ms());
+        let leader = proof_age_ms.and(self.elected());
+        let epoch = i64::from(self.status.epoch_start.epoch());
+
         let mut peers = BTreeMap::from_iter(quorum.reports.last().map(|(id, report, at_ms)| {
             let serves = report.serving_epoch > 0 && (leader.is_none() || report.serving_epoch == epoch);
             (id, Contact { age_ms: now_ms - at_ms, serves, receives: Some(report.receives.clone()) })
         }));
+
         let heartbeats = self.role.leading().into_iter().flat_map(|leading| {
             leading
                 .claims
@@ -50,8 +57,9 @@ impl Member {
             }
             contact.age_ms = contact.age_ms.min(age_ms);
         }
+
         let learning = self.role.learning();
-        let report = self.leader_report(now);
+        let report = self.view(now)?.leader_report();
         let report = report.filter(|_| leader.is_some()).unwrap_or_default();
         let has_stock_leader = learning.is_some_and(|learning| !learning.has_extension);
         let interval_ms = 2 * times.heartbeat_ms + if has_stock_leader { times.unit_ms } else { times.unit_ms / 2 };

@@ -1,9 +1,10 @@
 //! On a leader: deletes empty containers and expired TTL nodes (`ContainerManager`). The work is done in bounded steps, so
 //! that client requests run in between.
 
+use super::context::Context;
 use super::propose::Batch;
-use super::{Now, Settings, SharedTree, Step};
-use crate::state::engine::Reaper;
+use super::{Now, Settings, SharedTree};
+use crate::state::engine::{Engine, Reaper};
 use crate::state::tree::{NodeId, Tree};
 use crate::telemetry::metrics;
 use crate::wire::jute::Encode;
@@ -39,8 +40,11 @@ impl ContainerManager {
 
     /// Takes the next step, and returns the node to delete in it.
     fn advance(&mut self, tree: &Tree, settings: &Settings, now: Now) -> Option<String> {
-        let (rules, wall_ms) = (settings.reaper, now.wall_ms);
-        let (mut pause_ms, mut found) = (PAUSE_MS, None);
+        let rules = settings.reaper;
+        let wall_ms = now.wall_ms;
+        let mut pause_ms = PAUSE_MS;
+        let mut found = None;
+
         match &mut self.state {
             State::Idle => self.state = State::Scanning { candidates: Reaper::candidates(tree), due: Vec::new() },
             State::Scanning { candidates, due } => {
@@ -53,32 +57,36 @@ impl ContainerManager {
             }
             State::Deleting(paths) => match paths.pop() {
                 Some(path) => found = Some(path).filter(|path| Reaper::is_due(tree, &rules, path, wall_ms)),
-                None => (self.state, pause_ms) = (State::Idle, rules.interval_ms),
+                None => {
+                    self.state = State::Idle;
+                    pause_ms = rules.interval_ms;
+                }
             },
         }
+
         if found.is_some() {
             pause_ms = 60_000 / u64::from(rules.max_per_minute);
         }
         self.due_ms = now.ms().saturating_add_unsigned(pause_ms);
         found
     }
-}
 
-impl<S: SharedTree> Step<'_, S> {
-    pub(super) fn delete_expired_nodes(&mut self) {
-        let (shared, member) = (self.shared, &mut *self.member);
-        let Some(cleanup) = member.role.cleanup() else { return };
-        if member.ending.is_some() || self.now.ms() < cleanup.containers.deadline() {
-            return;
+    /// Takes the next step if it is due, and prepares the deletion that it finds.
+    pub fn delete_next(&mut self, engine: &mut Engine, cx: &mut Context<impl SharedTree>) -> Option<Batch> {
+        if cx.ending.is_some() || cx.now.ms() < self.due_ms {
+            return None;
         }
-        let found = shared.read(|tree| cleanup.containers.advance(tree, &member.settings, self.now));
+
+        let found = cx.shared.read(|tree| self.advance(tree, cx.settings, cx.now));
         // The tree shows the node before the pending transactions. They may replace it with one that was never used.
-        let Some(path) = found.filter(|path| !self.member.engine.is_changing(path)) else { return };
+        let path = found.filter(|path| !engine.is_changing(path))?;
         tracing::debug!(path, "deleting an empty container or expired TTL node");
+
         let body = PathRequest { path: Some(path.into()) }.to_bytes();
-        let mut batch = Batch::new([body.len()].into_iter(), self.now.us);
-        let times = shared.read_timed(|tree| self.prepare_own(tree, &mut batch, 0, OpCode::DELETE_CONTAINER, &body));
-        self.member.metrics.readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, 1);
-        self.propose(batch, times);
+        let mut batch = Batch::new([body.len()].into_iter(), cx.now.us);
+        batch.times =
+            cx.shared.read_timed(|tree| batch.prepare_own(tree, engine, 0, OpCode::DELETE_CONTAINER, &body, cx));
+        cx.metrics.readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, 1);
+        Some(batch)
     }
 }

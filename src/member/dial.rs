@@ -1,11 +1,13 @@
 //! How a learner connects: to whom, how often, and when it gives up (`Learner.connectToLeader`,
 //! `Observer.findLearnerMaster`).
 
-use super::role::{Leaderless, Learning, ReadOnly, Role, Stage};
-use super::{Disconnect, Output, Port, SharedTree, Step};
-use crate::consensus::zab::{Learner, LinkId, ServerId};
+use super::context::Context;
+use super::quorum::Quorum;
+use super::role::{Leaderless, Learning};
+use super::{Disconnect, Output, Port, Settings, SharedTree, observer_delay_ms};
+use crate::consensus::membership::Membership;
+use crate::consensus::zab::{self, Learner, LinkId, ServerId};
 use rand::seq::SliceRandom;
-use std::collections::VecDeque;
 
 /// The maximum number of attempts to connect to the leader.
 const ATTEMPTS_MAX: u32 = 25;
@@ -53,7 +55,51 @@ enum Attempt {
     Outstanding(LinkId, ServerId),
 }
 
+/// What a member remembers of its earlier connections to leaders.
+#[derive(Default)]
+pub(super) struct Dialler {
+    /// The last TRUNC was impossible, so the leader is asked for a snapshot.
+    pub wants_snapshot: bool,
+    /// The last attempt to observe failed before it served, so the next one goes directly to the leader.
+    skips_observer_masters: bool,
+    learner_master: Option<ServerId>,
+    dials: u64,
+}
+
+impl Dialler {
+    /// The server that this one last learned from, or -1.
+    pub fn learner_master(&self) -> ServerId {
+        self.learner_master.unwrap_or(-1)
+    }
+
+    /// If the leader needs this observer for a pending reconfiguration, no follower can serve yet. So after a failed
+    /// attempt, the observer connects directly to the leader.
+    pub fn disconnected(&mut self, learning: &Learning) {
+        self.skips_observer_masters = learning.learner.observes() && !learning.serves();
+    }
+}
+
 impl Dial {
+    /// Another server was elected.
+    pub fn new(leader: ServerId, quorum: &mut Quorum, cx: &mut Context<impl SharedTree>) -> Dial {
+        let began_ms = cx.now.ms();
+        let target = Target::Leader { since_ms: began_ms, failures: 0 };
+        let mut dial = Dial { leader, began_ms, closed_early: 0, target, attempt: Attempt::DueAt(began_ms) };
+
+        let uses_masters = quorum.membership.observes() && !std::mem::take(&mut quorum.dialler.skips_observer_masters);
+        if uses_masters && cx.settings.observer_masters {
+            let mut voters = Vec::from_iter(quorum.membership.active().voters().map(|voter| voter.id));
+            voters.shuffle(cx.random);
+            let until_ms = began_ms + OBSERVER_MASTERS_TIMEOUT_MS.min(cx.settings.times.init_ms / 2);
+            dial.target = Target::ObserverMasters { voters, failures: 0, until_ms };
+        } else {
+            dial.target_leader(began_ms, quorum, cx);
+        }
+
+        dial.attempt_if_due(quorum, cx);
+        dial
+    }
+
     pub fn deadline(&self) -> Option<i64> {
         if let Attempt::DueAt(at_ms) = self.attempt { Some(at_ms) } else { None }
     }
@@ -64,6 +110,125 @@ impl Dial {
 
     pub fn is_waiting_for(&self, link: LinkId) -> bool {
         matches!(self.attempt, Attempt::Outstanding(dialled, _) if dialled == link)
+    }
+
+    fn target_leader(&mut self, mut at_ms: i64, quorum: &Quorum, cx: &mut Context<impl SharedTree>) {
+        if quorum.membership.observes() {
+            at_ms += observer_delay_ms(cx.settings.observer_reconnect_delay_ms, cx.random);
+        }
+
+        self.target = Target::Leader { since_ms: at_ms, failures: 0 };
+        self.attempt = Attempt::DueAt(at_ms);
+    }
+
+    pub fn attempt_if_due(&mut self, quorum: &mut Quorum, cx: &mut Context<impl SharedTree>) {
+        if self.deadline().is_none_or(|at_ms| cx.now.ms() < at_ms) {
+            return;
+        }
+
+        let connect_ms = cx.settings.connect_timeout_ms;
+        let (to, port, timeout_ms) = match &self.target {
+            Target::ObserverMasters { voters, failures, .. } => {
+                (voters[failures % voters.len()], Port::ObserverMaster, connect_ms / voters.len() as i64)
+            }
+            Target::Leader { since_ms, .. } => (self.leader, Port::Quorum, since_ms + connect_ms - cx.now.ms()),
+        };
+
+        quorum.dialler.dials += 1;
+        let link = FIRST_DIALLED_LINK + quorum.dialler.dials;
+        self.attempt = Attempt::Outstanding(link, to);
+        cx.emit(Output::Dial { link, to, port, timeout_ms: timeout_ms.max(1) });
+    }
+
+    /// The outstanding attempt has failed.
+    pub fn failed(&mut self, reason: Disconnect, quorum: &mut Quorum, cx: &mut Context<impl SharedTree>) {
+        match reason {
+            Disconnect::Unreachable(error) => self.unreachable(&error, quorum, cx),
+            // Behind a proxy, that is how the port of a follower that does not serve refuses a connection.
+            Disconnect::ClosedByPeer if matches!(self.target, Target::ObserverMasters { .. }) => {
+                self.unreachable("it closed the connection", quorum, cx);
+            }
+            Disconnect::ClosedByPeer => self.closed_early(quorum, cx),
+            Disconnect::Failed(error) => cx.end_role(format!("the handshake on its quorum port failed: {error}")),
+        }
+    }
+
+    fn unreachable(&mut self, error: &str, quorum: &mut Quorum, cx: &mut Context<impl SharedTree>) {
+        let Settings { connect_timeout_ms, redial_delay_ms, .. } = *cx.settings;
+        let now_ms = cx.now.ms();
+
+        match &mut self.target {
+            Target::ObserverMasters { voters, failures, until_ms } => {
+                *failures += 1;
+                let has_tried_all = *failures % voters.len() == 0;
+                self.attempt = Attempt::DueAt(if has_tried_all { now_ms + redial_delay_ms } else { now_ms });
+
+                // Apache ZooKeeper's observer does not go to the leader when it can reach no follower.
+                if has_tried_all && now_ms >= *until_ms {
+                    self.began_ms = now_ms;
+                    self.target_leader(now_ms, quorum, cx);
+                }
+            }
+            Target::Leader { since_ms, failures } => {
+                *failures += 1;
+                let pause_ms = pause_ms(*failures, redial_delay_ms);
+                let elapsed_ms = now_ms - *since_ms;
+
+                // A port that accepted a connection a moment ago and refuses one now belongs to a leader that stepped down.
+                let was_open = self.closed_early > 0 && !quorum.membership.observes();
+                if !was_open && *failures < ATTEMPTS_MAX && elapsed_ms + pause_ms < connect_timeout_ms {
+                    self.attempt = Attempt::DueAt(now_ms + pause_ms);
+                    return;
+                }
+
+                let ports = ports_of(self.leader, &quorum.membership);
+                let why = format!("cannot connect to the leader's quorum port {ports}: {error}");
+                quorum.avoid_failed_leader(Some(self.leader), !was_open, cx.now);
+                cx.end_role_and_pause(why, if elapsed_ms >= connect_timeout_ms / 2 { UNREACHABLE_PAUSE_MS } else { 0 });
+            }
+        }
+    }
+
+    fn closed_early(&mut self, quorum: &Quorum, cx: &mut Context<impl SharedTree>) {
+        if self.elapsed_ms(cx.now.ms()) >= CLOSED_REDIAL_TIMEOUT_MS {
+            return cx.end_role(
+                "the connection to its quorum port was accepted and then closed: the leader is not listening behind a \
+                 proxy, or it rejects this server (see its log)",
+            );
+        }
+
+        self.closed_early += 1;
+        self.target_leader(cx.now.ms() + pause_ms(self.closed_early, cx.settings.redial_delay_ms), quorum, cx);
+    }
+
+    /// The outstanding attempt has succeeded: discovery begins.
+    pub fn connected(
+        self,
+        Leaderless { history, epochs, .. }: Leaderless,
+        is_partial: bool,
+        quorum: &mut Quorum,
+        out: &mut Vec<zab::Output>,
+        cx: &Context<impl SharedTree>,
+    ) -> Box<Learning> {
+        let Attempt::Outstanding(link, master) = self.attempt else { unreachable!("nothing was dialled") };
+        quorum.dialler.learner_master = Some(master);
+
+        let observes = quorum.membership.observes();
+        let version = quorum.membership.active().version;
+        let mut learner =
+            Learner::new(quorum.me, observes, version, history, epochs, cx.settings.times, cx.now.ms(), out);
+
+        // After an interrupted SNAP sync, the tree may reflect transactions that the observer master has not received.
+        // A DIFF from it could leave the tree inconsistent, so request a snapshot.
+        let is_observer_master = matches!(self.target, Target::ObserverMasters { .. });
+        if quorum.dialler.wants_snapshot || is_observer_master && is_partial {
+            learner.want_copy();
+        }
+
+        if is_observer_master {
+            tracing::info!(master, "connected to a follower's observerMasterPort");
+        }
+        Learning::new(learner, link, self, epochs, cx.now)
     }
 }
 
@@ -78,185 +243,8 @@ pub(super) fn is_dialled(link: LinkId) -> bool {
     link >= FIRST_DIALLED_LINK
 }
 
-impl<S: SharedTree> Step<'_, S> {
-    /// Another server was elected.
-    pub(super) fn follow(&mut self, leaderless: Leaderless, leader: ServerId) {
-        let began_ms = self.now.ms();
-        let (target, attempt) = self.first_target(began_ms);
-        self.member.role = Role::Connecting(leaderless, Dial { leader, began_ms, closed_early: 0, target, attempt });
-        self.dial_if_due();
-    }
-
-    fn first_target(&mut self, at_ms: i64) -> (Target, Attempt) {
-        let quorum = self.member.quorum();
-        let uses_masters = quorum.membership.observes() && !std::mem::take(&mut quorum.skips_observer_masters);
-        let mut voters = Vec::from_iter(quorum.membership.active().voters().map(|voter| voter.id));
-        if !uses_masters || !self.member.settings.observer_masters {
-            return self.leader_as_target(at_ms);
-        }
-        voters.shuffle(&mut self.member.random);
-        let until_ms = at_ms + OBSERVER_MASTERS_TIMEOUT_MS.min(self.member.settings.times.init_ms / 2);
-        (Target::ObserverMasters { voters, failures: 0, until_ms }, Attempt::DueAt(at_ms))
-    }
-
-    fn leader_as_target(&mut self, mut at_ms: i64) -> (Target, Attempt) {
-        if self.member.quorum().membership.observes() {
-            at_ms += self.member.observer_delay_ms(self.member.settings.observer_reconnect_delay_ms);
-        }
-        (Target::Leader { since_ms: at_ms, failures: 0 }, Attempt::DueAt(at_ms))
-    }
-
-    fn dial(&mut self) -> &mut Dial {
-        let Role::Connecting(_, dial) = &mut self.member.role else { unreachable!("this server is not connecting") };
-        dial
-    }
-
-    pub(super) fn dial_if_due(&mut self) {
-        let (now_ms, connect_ms) = (self.now.ms(), self.member.settings.connect_timeout_ms);
-        let Role::Connecting(_, dial) = &self.member.role else { return };
-        if dial.deadline().is_none_or(|at_ms| now_ms < at_ms) {
-            return;
-        }
-        let (to, port, timeout_ms) = match &dial.target {
-            Target::ObserverMasters { voters, failures, .. } => {
-                (voters[failures % voters.len()], Port::ObserverMaster, connect_ms / voters.len() as i64)
-            }
-            Target::Leader { since_ms, .. } => (dial.leader, Port::Quorum, since_ms + connect_ms - now_ms),
-        };
-        let quorum = self.member.quorum();
-        quorum.dials += 1;
-        let link = FIRST_DIALLED_LINK + quorum.dials;
-        self.dial().attempt = Attempt::Outstanding(link, to);
-        self.emit(Output::Dial { link, to, port, timeout_ms: timeout_ms.max(1) });
-    }
-
-    /// The outstanding attempt has failed.
-    pub(super) fn dial_failed(&mut self, reason: Disconnect) {
-        match reason {
-            Disconnect::Unreachable(error) => self.unreachable(&error),
-            // Behind a proxy, that is how the port of a follower that does not serve refuses a connection.
-            Disconnect::ClosedByPeer if matches!(self.dial().target, Target::ObserverMasters { .. }) => {
-                self.unreachable("it closed the connection");
-            }
-            Disconnect::ClosedByPeer => self.closed_early(),
-            Disconnect::Failed(error) => self.end_role(format!("the handshake on its quorum port failed: {error}")),
-        }
-    }
-
-    fn unreachable(&mut self, error: &str) {
-        let now_ms = self.now.ms();
-        let (connect_ms, redial_ms) = (self.member.settings.connect_timeout_ms, self.member.settings.redial_delay_ms);
-        let observes = self.member.quorum().membership.observes();
-        let dial = self.dial();
-        match &mut dial.target {
-            Target::ObserverMasters { voters, failures, until_ms } => {
-                *failures += 1;
-                let has_tried_all = *failures % voters.len() == 0;
-                dial.attempt = Attempt::DueAt(if has_tried_all { now_ms + redial_ms } else { now_ms });
-                // Apache ZooKeeper's observer does not go to the leader when it can reach no follower.
-                if has_tried_all && now_ms >= *until_ms {
-                    let (target, attempt) = self.leader_as_target(now_ms);
-                    (self.dial().target, self.dial().attempt, self.dial().began_ms) = (target, attempt, now_ms);
-                }
-            }
-            Target::Leader { since_ms, failures } => {
-                *failures += 1;
-                let pause_ms = pause_ms(*failures, redial_ms);
-                let elapsed_ms = now_ms - *since_ms;
-                // A port that accepted a connection a moment ago and refuses one now belongs to a leader that stepped down.
-                let was_open = dial.closed_early > 0 && !observes;
-                if !was_open && *failures < ATTEMPTS_MAX && elapsed_ms + pause_ms < connect_ms {
-                    dial.attempt = Attempt::DueAt(now_ms + pause_ms);
-                } else {
-                    let leader = dial.leader;
-                    let why = format!("cannot connect to the leader's quorum port {}: {error}", self.ports_of(leader));
-                    self.avoid_failed_leader(!was_open);
-                    self.end_role_and_pause(why, if elapsed_ms >= connect_ms / 2 { UNREACHABLE_PAUSE_MS } else { 0 });
-                }
-            }
-        }
-    }
-
-    fn ports_of(&mut self, id: ServerId) -> String {
-        let membership = &self.member.quorum().membership;
-        let member = membership.active().members.get(&id).or(membership.last_seen().members.get(&id));
-        let addresses = member.into_iter().flat_map(|member| &member.addresses);
-        Vec::from_iter(addresses.map(|at| format!("{}:{}", at.host.as_str(), at.quorum_port))).join("|")
-    }
-
-    fn closed_early(&mut self) {
-        let (now_ms, redial_ms) = (self.now.ms(), self.member.settings.redial_delay_ms);
-        let dial = self.dial();
-        if now_ms - dial.began_ms >= CLOSED_REDIAL_TIMEOUT_MS {
-            return self.end_role(
-                "the connection to its quorum port was accepted and then closed: the leader is not listening behind a \
-                 proxy, or it rejects this server (see its log)",
-            );
-        }
-        dial.closed_early += 1;
-        let pause_ms = pause_ms(dial.closed_early, redial_ms);
-        let (target, attempt) = self.leader_as_target(now_ms + pause_ms);
-        (self.dial().target, self.dial().attempt) = (target, attempt);
-    }
-
-    /// The outstanding attempt has succeeded: discovery begins.
-    pub(super) fn connected(&mut self) {
-        let Role::Connecting(leaderless, dial) = self.member.role.take() else { unreachable!("nothing was dialled") };
-        let Attempt::Outstanding(link, master) = dial.attempt else { unreachable!("nothing was dialled") };
-        let Leaderless { history, epochs, read_only } = leaderless;
-        self.leave_read_only(read_only);
-        let (times, mut out) = (self.member.settings.times, Vec::new());
-        let quorum = self.member.quorum();
-        quorum.learner_master = master;
-        let (observes, version) = (quorum.membership.observes(), quorum.membership.active().version);
-        let mut learner = Learner::new(quorum.me, observes, version, history, epochs, times, self.now.ms(), &mut out);
-        // After an interrupted SNAP sync, the tree may reflect transactions that the observer master has not received.
-        // A DIFF from it could leave the tree inconsistent, so request a snapshot.
-        let is_observer_master = matches!(dial.target, Target::ObserverMasters { .. });
-        if self.member.quorum().wants_snapshot || is_observer_master && self.member.is_partial {
-            learner.want_copy();
-        }
-        self.member.digests.begin_role();
-        if is_observer_master {
-            tracing::info!(master, "connected to a follower's observerMasterPort");
-        }
-        self.member.role = Role::Learning(Box::new(Learning {
-            learner,
-            link,
-            dial,
-            epochs,
-            stage: Stage::Greeting,
-            sessions: Default::default(),
-            forwarding: Default::default(),
-            contact_ms: self.now.ms(),
-            connected_ms: self.now.ms(),
-            has_extension: false,
-            has_keeper_writes: false,
-            news: Default::default(),
-            drain_until_ms: 0,
-            learners: Default::default(),
-            unlogged: VecDeque::new(),
-            unlogged_bytes: 0,
-        }));
-        self.member.metrics.sync_begins(self.now);
-        self.publish_status();
-        self.perform(out);
-    }
-
-    /// The connection to the leader has ended. Before its first packet, that counts as a failed attempt.
-    pub(super) fn leader_closed(&mut self, reason: Disconnect) {
-        if self.member.role.as_learner().stage != Stage::Greeting {
-            return match reason {
-                Disconnect::ClosedByPeer => self.end_role("it closed the connection"),
-                Disconnect::Unreachable(error) | Disconnect::Failed(error) => self.end_role(error),
-            };
-        }
-        self.close_links();
-        let Role::Learning(learning) = self.member.role.take() else { unreachable!("checked above") };
-        let Learning { learner, epochs, dial, .. } = *learning;
-        let leaderless = Leaderless { history: learner.into_history(), epochs, read_only: ReadOnly::Off };
-        self.member.role = Role::Connecting(leaderless, dial);
-        self.publish_status();
-        self.dial_failed(reason);
-    }
+fn ports_of(id: ServerId, membership: &Membership<()>) -> String {
+    let member = membership.active().members.get(&id).or(membership.last_seen().members.get(&id));
+    let addresses = member.into_iter().flat_map(|member| &member.addresses);
+    Vec::from_iter(addresses.map(|at| format!("{}:{}", at.host.as_str(), at.quorum_port))).join("|")
 }

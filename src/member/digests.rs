@@ -3,11 +3,12 @@
 //!
 //! Must not decide what follows from a mismatch: the arbiter does.
 
-use super::role::{Role, Stage};
-use super::{SharedTree, Step};
-use crate::arbiter::Mismatch;
+use super::SharedTree;
+use super::context::Context;
+use super::role::{Leading, Learning, Role};
+use crate::arbiter::{Arbiter, Mismatch};
 use crate::consensus::extension::{Extension, Field};
-use crate::consensus::zab::{LEADER, LinkId};
+use crate::consensus::zab::LinkId;
 use crate::mutant::{self, Mutant};
 use crate::state::engine::Divergence;
 use crate::state::tree::{Fingerprint, Tree};
@@ -28,7 +29,7 @@ pub(super) struct Digests {
     /// Oldest first.
     pub samples: VecDeque<(Zxid, i64)>,
     /// The role ends for a mismatch, so the leader gets no further acknowledgement.
-    pub is_leaving: bool,
+    is_leaving: bool,
     /// The comparisons of fingerprints since the start.
     pub comparisons: u64,
     /// The last transaction of a SNAP sync. A fuzzy snapshot may hold parts of it early, so digests up to here can differ.
@@ -170,102 +171,114 @@ impl Digests {
             self.note_exact(at, differs, readings);
         }
     }
-}
 
-impl<S: SharedTree> Step<'_, S> {
+    pub fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
+    pub fn begin_leaving(&mut self) {
+        self.is_leaving = true;
+    }
+
     /// Runs after each transaction, under the write lock.
-    pub(super) fn check_digest(&mut self, tree: &mut Tree, record: &TxnRecord<'_>) {
-        let (zxid, has_digest) = (record.header.zxid(), tree.digest_enabled() && !self.member.is_partial);
-        let (digests, readings) = (&mut self.member.digests, &mut self.member.metrics.readings);
+    pub fn check(
+        &mut self,
+        tree: &mut Tree,
+        record: &TxnRecord<'_>,
+        role: &Role,
+        is_partial: bool,
+        readings: &mut Readings,
+    ) {
+        let zxid = record.header.zxid();
+        let has_digest = tree.digest_enabled() && !is_partial;
         if has_digest {
-            digests.sample(zxid, tree.digest());
+            self.sample(zxid, tree.digest());
         }
-        let logged = digests.logged(record).filter(|_| has_digest);
+
+        let logged = self.logged(record).filter(|_| has_digest);
         let differs = logged.is_some_and(|logged| logged != tree.digest());
-        match &self.member.role {
+        match role {
             Role::Leading(_) if differs => tree.set_fault(format!("it does not have the digest prepared for {zxid}")),
             // Any server may have prepared the earlier epochs. The fingerprint of the sync covers them.
             Role::Learning(it) if it.has_extension && i64::from(zxid.epoch()) == it.learner.epoch() => {
-                digests.note_own(zxid, tree.fingerprint(), readings);
+                self.note_own(zxid, tree.fingerprint(), readings);
                 if differs {
-                    digests.note_exact(zxid, [true, false, false], readings);
-                } else if logged.is_some() && it.stage != Stage::Serving {
+                    self.note_exact(zxid, [true, false, false], readings);
+                } else if logged.is_some() && !it.serves() {
                     // Nothing marks a Java server's interrupted SNAP sync, so the DIFF may begin in a fuzzy range.
-                    digests.exact.take_if(|mismatch| mismatch.is_of_znodes);
+                    self.exact.take_if(|mismatch| mismatch.is_of_znodes);
                 }
             }
-            Role::Learning(it) if !it.has_extension && has_digest => digests.compare(record, tree, readings),
+            Role::Learning(it) if !it.has_extension && has_digest => self.compare(record, tree, readings),
             // The next leader's DIFF continues these transactions.
-            Role::Flushing(_) if digests.has_compared() => digests.compare(record, tree, readings),
+            Role::Flushing(_) if self.has_compared() => self.compare(record, tree, readings),
             _ => {}
         }
-        if digests.compared == Some(zxid) {
-            tree.mispredicted = digests.tolerant.mispredicted();
-        }
-        // During a sync, a mismatch is acted on at NEWLEADER and at UPTODATE.
-        if !self.member.digests.agree() && self.member.mode().forwards() {
-            self.leave_if_differs(tree);
+
+        if self.compared == Some(zxid) {
+            tree.mispredicted = self.tolerant.mispredicted();
         }
     }
 
-    /// On a learner that has all of the earlier epochs: compares the tree as it is. Returns whether the learner leaves.
-    pub(super) fn compare_with_leader(&mut self) -> bool {
-        let epoch_start = Zxid(self.member.role.as_learner().learner.epoch() << 32);
-        let (zxid, fingerprint) = self.shared.read(|tree| (tree.zxid().max(epoch_start), tree.fingerprint()));
-        self.member.digests.note_own(zxid, fingerprint, &mut self.member.metrics.readings);
-        self.leave_if_diverged()
+    /// Compares the tree as it is. It has all transactions of the epochs before `epoch`.
+    pub fn compare_fingerprint(&mut self, epoch: i64, cx: &mut Context<impl SharedTree>) {
+        let (zxid, fingerprint) = cx.shared.read(|tree| (tree.zxid(), tree.fingerprint()));
+        self.note_own(zxid.max(Zxid(epoch << 32)), fingerprint, &mut cx.metrics.readings);
     }
 
-    pub(super) fn fingerprint_received(&mut self, zxid: Zxid, fingerprint: Fingerprint) {
+    pub fn fingerprint_received(&mut self, zxid: Zxid, fingerprint: Fingerprint) {
         if !mutant::is(Mutant::FingerprintIgnored) {
             // A learner that lags would never reach the newest one.
-            self.member.digests.expected.get_or_insert((zxid, fingerprint));
-        }
-        if self.member.mode().forwards() {
-            self.compare_with_leader();
+            self.expected.get_or_insert((zxid, fingerprint));
         }
     }
 
-    pub(super) fn fingerprint_at(&self, zxid: Zxid) -> Field {
-        let Fingerprint { znodes, acls, sessions } = self.shared.read(Tree::fingerprint);
-        Field::Fingerprint(zxid, [znodes, acls, sessions])
-    }
-
-    /// On a leader or an observer master.
-    pub(super) fn send_fingerprint(&mut self, link: LinkId) {
-        let epoch = match &self.member.role {
-            Role::Leading(leading) if leading.learners.has_extension(link) => leading.leader.epoch(),
-            Role::Learning(learning) if learning.learners.has_extension(link) => Some(learning.learner.epoch()),
-            _ => None,
-        };
-        if let Some(epoch) = epoch {
-            let zxid = self.shared.read(Tree::zxid).max(Zxid(epoch << 32));
-            self.send(link, Extension(vec![self.fingerprint_at(zxid)]).packet());
-        }
-    }
-
-    pub(super) fn share_fingerprint_now(&mut self) {
-        self.member.digests.share_ms = self.now.ms();
-        self.share_fingerprint();
+    pub fn share_now(&mut self, leading: &Leading, arbiter: &mut Arbiter, cx: &mut Context<impl SharedTree>) {
+        self.share_ms = cx.now.ms();
+        self.share_as_leader(leading, arbiter, cx);
     }
 
     /// Runs with the periodic checks.
-    pub(super) fn share_fingerprint(&mut self) {
+    pub fn share_as_leader(&mut self, leading: &Leading, arbiter: &mut Arbiter, cx: &mut Context<impl SharedTree>) {
         // A follower that finds a mismatch leaves, and answers no later ping.
-        if let Some(leading) = self.member.role.leading()
-            && let Some((zxid, _)) = self.member.digests.shared.take_if(|(_, round)| leading.leader.has_led_in(*round))
-        {
-            self.member.quorum().arbiter.tree_confirmed(zxid);
+        if let Some((zxid, _)) = self.shared.take_if(|(_, round)| leading.leader.has_led_in(*round)) {
+            arbiter.tree_confirmed(zxid);
+        }
+        if !self.begin_sharing(cx) {
+            return;
         }
 
-        if self.now.ms() >= self.member.digests.share_ms && !self.has_faulty_tree() {
-            self.member.digests.share_ms = self.now.ms() + self.member.settings.times.tick_ms;
-            for link in self.member.extended_links().into_iter().filter(|link| *link != LEADER) {
-                self.send_fingerprint(link);
-            }
-            if let Some(leading) = self.member.role.leading().filter(|_| self.member.is_in_epoch()) {
-                self.member.digests.shared.get_or_insert((self.shared.read(Tree::zxid), leading.leader.next_round()));
-            }
+        if let Some(epoch) = leading.leader.epoch() {
+            leading.extended_learners().for_each(|link| send_fingerprint(link, epoch, cx));
+        }
+        if cx.status.is_in_epoch() {
+            self.shared.get_or_insert((cx.shared.read(Tree::zxid), leading.leader.next_round()));
         }
     }
+
+    /// The same on an observer master.
+    pub fn share_with_observers(&mut self, learning: &Learning, cx: &mut Context<impl SharedTree>) {
+        if self.begin_sharing(cx) && learning.has_extension && learning.serves() {
+            learning.extended_observers().for_each(|link| send_fingerprint(link, learning.learner.epoch(), cx));
+        }
+    }
+
+    /// Returns whether the fingerprint is due, and then schedules the next one.
+    fn begin_sharing(&mut self, cx: &Context<impl SharedTree>) -> bool {
+        let is_due = cx.now.ms() >= self.share_ms && !cx.has_faulty_tree();
+        if is_due {
+            self.share_ms = cx.now.ms() + cx.settings.times.tick_ms;
+        }
+        is_due
+    }
+}
+
+pub(super) fn fingerprint_at(zxid: Zxid, shared: &impl SharedTree) -> Field {
+    let Fingerprint { znodes, acls, sessions } = shared.read(Tree::fingerprint);
+    Field::Fingerprint(zxid, [znodes, acls, sessions])
+}
+
+pub(super) fn send_fingerprint(link: LinkId, epoch: i64, cx: &mut Context<impl SharedTree>) {
+    let zxid = cx.shared.read(Tree::zxid).max(Zxid(epoch << 32));
+    cx.send(link, Extension(vec![fingerprint_at(zxid, cx.shared)]).packet());
 }

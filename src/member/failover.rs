@@ -1,14 +1,27 @@
 //! Decides when a silent leader is replaced, long before `syncLimit`. Must not depend on `Member`; [`super::supervision`]
 //! supplies the facts and acts on the verdict.
 //!
-//! 1. After half of the leader timeout, a follower sends the other voters a question (Raft's pre-vote).
-//! 2. When a voter has answered, the network is known to work, and the leader gets the other half. If the answer took
-//!    longer than that, the leader gets as long again: its packets may be held up too.
-//! 3. If the voters of a quorum then find the leader silent, the follower deposes it. So one bad link causes no election.
-//! 4. Every member that learns of this leaves the epoch too, including the leader. No member is left to rejoin the same
-//!    epoch, in which the outcome of its clients' writes would be unknown.
+//! A leader is *silent* if it sends nothing, or reports that it has no quorum. The *leader timeout* is
+//! `failover.leaderTimeoutMs`, by default a tenth of `syncLimit` and at least a second. Slow links, slow disks and a
+//! series of short epochs raise it.
 //!
-//! The leases keep the locks of the old leader's clients safe.
+//! 1. After half of the timeout, a follower asks the other voters whether the leader is silent (Raft's pre-vote).
+//! 2. A voter's answer shows that the network works, but the leader's packets may still be on their way. So the voter's
+//!    agreement counts only after a further wait: half a timeout, or as long as the answer took if that is longer.
+//!    A slow first answer also raises the timeout, like any other sign of a slow link.
+//! 3. If the voters of a quorum agree, the follower deposes the leader. So one bad link causes no election.
+//! 4. Every member that learns of this leaves the epoch too, including the leader. A member that rejoined the same epoch
+//!    could not tell whether its clients' unanswered writes are still on their way.
+//!
+//! A member also leaves its epoch if others serve a later one, and its leader has not shown within the last timeout
+//! that a quorum follows it.
+//!
+//! Session leases cut the old leader's clients off before their locks can expire. Apache ZooKeeper has none, so while the
+//! leader or any learner runs it, only `syncLimit` applies.
+//!
+//! Other causes of an election include a closed connection to the leader (`packets`), a planned `handover`, a
+//! `reconfig`, a leader's faulty tree (`supervision`), and a lost quorum, a stalled log or an exhausted zxid counter
+//! (`consensus::zab::leader`).
 
 use super::Now;
 use super::settings::HealthTimes;
@@ -23,14 +36,15 @@ use std::collections::BTreeMap;
 const SHORT_EPOCH: i64 = 10;
 /// After this many short epochs in a row, each further one doubles the leader timeout.
 const SHORT_EPOCHS_MAX: u32 = 3;
-/// The round trips, and also the writes of files, between a member's departure from one leader and its first proof from the next.
+/// The round trips and file writes between leaving one leader and the first renewal of the leases under the next.
 const STEPS_TO_REJOIN: i64 = 8;
 
 /// The leader timeout that a member needs if a round trip and the write of a file together take `step_ms`.
 /// `longest_below` finds its longest session timeout below a limit.
 ///
-/// A client gives up a connection when a ping has waited for a third of its session timeout. After a pause of a quarter,
-/// that leaves a twelfth for the election. A member that needs longer asks the voters to sit out such a pause.
+/// A client gives up a connection when a ping has waited for a third of its session timeout. If the leader pauses for a
+/// quarter of that timeout, only a twelfth is left for an election. A member that needs longer raises the leader
+/// timeout, so that such a pause causes no election.
 pub(super) fn needed_timeout_ms(step_ms: i64, times: HealthTimes, longest_below: impl Fn(i64) -> Option<i64>) -> i64 {
     longest_below(12 * STEPS_TO_REJOIN * step_ms).map_or(0, |session_ms| session_ms / 4 + times.heartbeat_ms)
 }
@@ -44,7 +58,7 @@ pub(super) struct Facts {
     /// When a quorum is last known to have followed the leader.
     pub proven_ms: i64,
     pub timeout_ms: i64,
-    /// This member is a follower, and all learners of its leader have leases.
+    /// This member is a follower, and its leader reports that all learners have the peer extension.
     pub may_depose: bool,
     pub voters: Voters,
 }
@@ -70,7 +84,11 @@ pub(super) struct Failover {
 }
 
 struct Question {
+    /// When the silence began.
+    heard_ms: i64,
     asked_ms: i64,
+    /// How long the first answer took.
+    round_trip_ms: Option<i64>,
     /// For each voter that has answered: from when on its agreement counts.
     counts_from_ms: BTreeMap<ServerId, i64>,
 }
@@ -119,8 +137,10 @@ impl Failover {
 
         self.is_leader_silent = silence_ms >= timeout_ms;
         self.wants_election = self.is_leader_silent && facts.may_depose && !mutant::is(Mutant::SilentLeaderStays);
-        if facts.may_depose && silence_ms >= timeout_ms / 2 {
-            self.ask(reports, timeout_ms, now.ms());
+        // A question stays open if its answer has raised the timeout.
+        let has_asked = self.question.as_ref().is_some_and(|question| question.heard_ms == facts.heard_ms);
+        if facts.may_depose && (has_asked || silence_ms >= timeout_ms / 2) {
+            self.ask(reports, facts.heard_ms, timeout_ms, now.ms());
         } else {
             self.question = None;
         }
@@ -129,7 +149,7 @@ impl Failover {
         let times = answers.chain([facts.heard_ms + timeout_ms / 2, facts.heard_ms + timeout_ms]);
         self.next_ms = times.filter(|at_ms| *at_ms > now.ms()).min();
 
-        // A member of another ensemble may report any epoch, so a leader with a quorum is not given up.
+        // A later epoch counts only while the leader has no proven quorum: another ensemble's member may report any.
         let is_unproven = now.ms() - facts.proven_ms >= facts.timeout_ms;
         if is_unproven && reports.serving_epoch(now.ms()) > facts.leadership.epoch {
             return Some(Verdict::Superseded);
@@ -137,12 +157,16 @@ impl Failover {
         (self.wants_election && facts.voters.is_quorum(|id| self.agrees(id, reports, now))).then_some(Verdict::Depose)
     }
 
-    fn ask(&mut self, reports: &VoterReports, timeout_ms: i64, now_ms: i64) {
-        let question = self.question.get_or_insert(Question { asked_ms: now_ms, counts_from_ms: BTreeMap::new() });
-        let wait_ms = (now_ms - question.asked_ms).max(timeout_ms / 2);
+    fn ask(&mut self, reports: &VoterReports, heard_ms: i64, timeout_ms: i64, now_ms: i64) {
+        let new = Question { heard_ms, asked_ms: now_ms, round_trip_ms: None, counts_from_ms: BTreeMap::new() };
+        let question = self.question.get_or_insert(new);
+        let taken_ms = now_ms - question.asked_ms;
 
         for voter in reports.answering(self.me, question.asked_ms) {
-            question.counts_from_ms.entry(voter).or_insert(now_ms + wait_ms);
+            question.counts_from_ms.entry(voter).or_insert(now_ms + taken_ms.max(timeout_ms / 2));
+            if reports.knows_questions(voter) {
+                question.round_trip_ms.get_or_insert(taken_ms);
+            }
         }
     }
 
@@ -161,6 +185,11 @@ impl Failover {
 
     pub fn question(&self) -> Option<i64> {
         self.question.as_ref().map(|question| question.asked_ms)
+    }
+
+    /// The round trip to the nearest voter since the leader fell silent, or 0.
+    pub fn round_trip_ms(&self) -> i64 {
+        self.question.as_ref().and_then(|question| question.round_trip_ms).unwrap_or(0)
     }
 
     pub fn wants_election(&self) -> bool {

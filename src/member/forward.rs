@@ -5,12 +5,16 @@ mod queue;
 
 pub(super) use queue::Forwarding;
 
-use super::pending::{Pending, Work};
-use super::requests::Write;
-use super::role::Role;
-use super::{SharedTree, Step};
-use crate::consensus::zab::{LEADER, Packet, kind};
+use super::SharedTree;
+use super::clients::Clients;
+use super::context::Context;
+use super::pending::{Pending, PendingQueue, Requester, Work};
+use super::requests::{Accepted, Write};
+use super::role::Learning;
+use crate::consensus::zab::{Packet, kind};
+use crate::reactor::Submission;
 use crate::state::engine::{Before, forwarding_error};
+use crate::telemetry::metrics;
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
@@ -41,69 +45,91 @@ impl<'a> ForwardedRequest<'a> {
     }
 }
 
-impl<S: SharedTree> Step<'_, S> {
-    pub(super) fn send_request(&mut self, request: &ForwardedRequest<'_>, identities: &[Id]) {
-        let ForwardedRequest { session, xid, op, body } = *request;
-        let data: [&[u8]; 4] = [&session.to_be_bytes(), &xid.to_be_bytes(), &op.0.to_be_bytes(), body];
-        let encoder = self.member.role.as_learner().learner.encoder();
-        let packet = encoder.encode(kind::REQUEST, Zxid(-1), &data, Some(identities));
-        self.send(LEADER, packet);
+impl Learning {
+    pub(super) fn forward_all(
+        &mut self,
+        submissions: Vec<Submission>,
+        since_us: i64,
+        clients: &mut Clients,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        cx.metrics.readings.record(metrics::LEARNER_REQUEST_PROCESSOR_QUEUE_SIZE, submissions.len() as i64);
+
+        for submission in submissions {
+            match clients.admit(submission, since_us, self.service(), Some(&self.sessions), cx) {
+                Some(Accepted::Write(write)) => self.forward(write, clients, cx),
+                Some(Accepted::Resume(resume)) => self.resume(resume, clients, cx),
+                None => {}
+            }
+        }
     }
 
-    pub(super) fn forward(&mut self, Write { session, mut requester }: Write) {
-        let (xid, op, field_max) = (requester.xid, requester.op, self.member.settings.field_max);
-        match self.member.engine.before(session, op, &requester.body, field_max) {
+    fn forward(
+        &mut self,
+        Write { session, mut requester }: Write,
+        clients: &mut Clients,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        let Requester { xid, op, .. } = requester;
+        match clients.engine.before(session, op, &requester.body, cx.settings.field_max) {
             Before::Nothing => {}
             // The leader refuses the request, because it does not know the session.
             Before::Refuse => requester.error = Some(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION),
             Before::Upgrade => {
-                if let Some(timeout_ms) = self.member.engine.upgrade(session) {
+                if let Some(timeout_ms) = clients.engine.upgrade(session) {
                     let body = &timeout_ms.to_bytes();
-                    let upgrade = ForwardedRequest { session, xid: 0, op: OpCode::CREATE_SESSION, body };
-                    self.send_request(&upgrade, &[]);
-                    self.member.leases.upgrade(session);
+                    self.send_request(&ForwardedRequest { session, xid: 0, op: OpCode::CREATE_SESSION, body }, &[], cx);
+                    clients.leases.upgrade(session);
                 }
             }
         }
-        if op == OpCode::CLOSE_SESSION && self.member.engine.is_local(session) {
-            self.member.engine.local_sessions.set_closing(session);
-            return self.member.role.as_learner().forwarding.defer_local_close(session, requester);
+
+        if op == OpCode::CLOSE_SESSION && clients.engine.is_local(session) {
+            clients.engine.local_sessions.set_closing(session);
+            return self.forwarding.defer_local_close(session, requester);
         }
+
         let error = match requester.opens {
             Some(_) => None,
-            None if keeper::is_write(op) && !self.member.has_keeper_writes() => Some(ErrorCode::UNIMPLEMENTED),
-            None => forwarding_error(op, &requester.body, field_max),
+            None if keeper::is_write(op) && !self.has_keeper_writes => Some(ErrorCode::UNIMPLEMENTED),
+            None => forwarding_error(op, &requester.body, cx.settings.field_max),
         };
         if error.is_some() {
             requester.error = error;
-            self.send_request(&ForwardedRequest::placeholder(session, xid), &[]);
+            self.send_request(&ForwardedRequest::placeholder(session, xid), &[], cx);
         } else {
-            self.send_request(&ForwardedRequest { session, xid, op, body: &requester.body }, &requester.identities);
+            self.send_request(&ForwardedRequest { session, xid, op, body: &requester.body }, &requester.identities, cx);
         }
-        let learning = self.member.role.as_learner();
-        learning.forwarding.sent(session, requester, learning.learner.last_made());
+
+        self.forwarding.sent(session, requester, self.learner.last_made());
+    }
+
+    pub(super) fn send_request(
+        &mut self,
+        request: &ForwardedRequest<'_>,
+        identities: &[Id],
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        let ForwardedRequest { session, xid, op, body } = *request;
+        let data: [&[u8]; 4] = [&session.to_be_bytes(), &xid.to_be_bytes(), &op.0.to_be_bytes(), body];
+
+        cx.send(self.link, self.learner.encoder().encode(kind::REQUEST, Zxid(-1), &data, Some(identities)));
     }
 
     /// The leader has answered the oldest sync. The reply follows everything that is committed by now.
-    pub(super) fn sync_answered(&mut self) {
-        let learning = self.member.role.as_learner();
-        match learning.forwarding.pop_sync() {
+    /// Returns whether a reply was added to `pending`.
+    pub(super) fn sync_answered(&mut self, pending: &mut PendingQueue, cx: &mut Context<impl SharedTree>) -> bool {
+        match self.forwarding.pop_sync() {
             Some(AwaitedSync::Client(session, requester)) => {
-                let zxid =
-                    learning.learner.committed().max(self.member.pending.barrier_of(session).unwrap_or(Zxid::ZERO));
-                self.member.pending.push(Pending { zxid, session, work: Work::Sync(requester, 0) });
-                self.apply_due();
+                let zxid = self.learner.committed().max(pending.barrier_of(session).unwrap_or(Zxid::ZERO));
+                pending.push(Pending { zxid, session, work: Work::Sync(requester, 0) });
+                true
             }
-            Some(AwaitedSync::Observer(link)) => self.send(link, Packet::bare(kind::SYNC, Zxid(0)).encode()),
-            None => {}
-        }
-    }
-
-    /// Closes the local sessions whose earlier requests have all been answered.
-    pub(super) fn finish_local_closes(&mut self) {
-        let Role::Learning(learning) = &mut self.member.role else { return };
-        if learning.forwarding.release_local_closes(learning.learner.committed(), &mut self.member.pending) {
-            self.apply_due();
+            Some(AwaitedSync::Observer(link)) => {
+                cx.send(link, Packet::bare(kind::SYNC, Zxid(0)).encode());
+                false
+            }
+            None => false,
         }
     }
 }

@@ -1,17 +1,24 @@
 //! A planned change of the leader. It takes no more writes, waits until its successor has logged all transactions, and
 //! then votes for that server in an ordinary election. Apache ZooKeeper's members follow that vote too.
 
-use super::role::{Phase, Role};
-use super::{Member, SharedTree, Step};
+use super::context::Context;
+use super::pending::PendingQueue;
+use super::quorum::Quorum;
+use super::role::{Leading, Phase, Role};
+use super::{Member, Settings, SharedTree};
 use crate::consensus::zab::ServerId;
 
 impl Member {
     /// The follower to which this leader can hand over: the `wanted` one, or the one that has logged most.
     pub fn successor(&self, wanted: Option<ServerId>) -> Result<ServerId, String> {
-        let quorum = self.quorum.as_ref().ok_or("a standalone server has no leader to move")?;
-        let leading = self.role.leading().filter(|leading| matches!(leading.phase, Phase::Serving(_)));
-        let Some(leading) = leading else {
-            return Err(match self.elected().filter(|leader| *leader != quorum.me) {
+        self.quorum.as_ref().ok_or("a standalone server has no leader to move")?.choose_successor(&self.role, wanted)
+    }
+}
+
+impl Quorum {
+    fn choose_successor(&self, role: &Role, wanted: Option<ServerId>) -> Result<ServerId, String> {
+        let Some(leading) = role.leading().filter(|leading| matches!(leading.phase, Phase::Serving(_))) else {
+            return Err(match role.leader(self.me).filter(|leader| *leader != self.me) {
                 Some(leader) => format!("this server is not the leader; send the command to server.{leader}"),
                 None => "the leader is changing; try again".into(),
             });
@@ -19,58 +26,56 @@ impl Member {
         if leading.leader.reconfigures() {
             return Err("a reconfiguration is in progress; try again".into());
         }
-        let mut followers =
-            leading.leader.voting_followers().filter(|(_, id)| quorum.election.membership().may_lead(*id));
+
+        let voters = self.election.membership();
+        let mut followers = leading.leader.voting_followers().filter(|(_, id)| voters.may_lead(*id));
         match wanted {
-            Some(id) if id == quorum.me => Err(format!("server.{id} is the leader already")),
-            Some(id) if !quorum.election.membership().is_voter(id) => Err(format!("server.{id} is not a voter")),
-            Some(id) if !quorum.election.membership().may_lead(id) => Err(format!("server.{id} has weight 0")),
+            Some(id) if id == self.me => Err(format!("server.{id} is the leader already")),
+            Some(id) if !voters.is_voter(id) => Err(format!("server.{id} is not a voter")),
+            Some(id) if !voters.may_lead(id) => Err(format!("server.{id} has weight 0")),
             Some(id) if followers.any(|(_, other)| other == id) => Ok(id),
             Some(id) => Err(format!("server.{id} is not following this leader; start it, or wait for its sync")),
             None => followers.max().map(|(_, id)| id).ok_or("no other voter is following this leader".into()),
         }
     }
+
+    /// The operator asks for a hand-over. Returns the successor, unless [`Member::successor`] refuses.
+    pub(super) fn accept_move(&self, role: &Role, wanted: Option<ServerId>) -> Option<ServerId> {
+        let successor = self.choose_successor(role, wanted).ok()?;
+        tracing::info!(successor, "handing over the leadership on request");
+        Some(successor)
+    }
 }
 
-impl<S: SharedTree> Step<'_, S> {
-    /// The operator asks for it. Nothing happens if [`Member::successor`] refuses.
-    pub(super) fn move_leader(&mut self, wanted: Option<ServerId>) {
-        if let Ok(successor) = self.member.successor(wanted) {
-            tracing::info!(successor, "handing over the leadership on request");
-            self.hand_over(successor);
-        }
+impl Phase {
+    pub(super) fn yielding(successor: ServerId, cx: &Context<impl SharedTree>) -> Phase {
+        Phase::Yielding { successor, until_ms: cx.now.ms() + cx.settings.times.tick_ms }
     }
+}
 
-    pub(super) fn renew_epoch_if_due(&mut self) {
-        let Some(leading) = self.member.role.leading() else { return };
-        if matches!(leading.phase, Phase::Serving(_))
-            && leading.leader.history().last().counter() > self.member.settings.epoch_zxids_max
-        {
+impl Leading {
+    /// Whether this leader must hand over to itself. Logs the reason.
+    pub(super) fn needs_new_epoch(&self, settings: &Settings) -> bool {
+        let is_exhausted = self.leader.history().last().counter() > settings.epoch_zxids_max;
+        let is_due = is_exhausted && matches!(self.phase, Phase::Serving(_));
+
+        if is_due {
             tracing::info!("the zxid counter of this epoch is nearly exhausted; starting a new epoch");
-            let me = self.member.quorum().me;
-            self.hand_over(me);
         }
-    }
-
-    fn hand_over(&mut self, successor: ServerId) {
-        self.hold_clients();
-        let until_ms = self.now.ms() + self.member.settings.times.tick_ms;
-        self.member.role.as_leader().phase = Phase::Yielding { successor, until_ms };
-        self.publish_status();
+        is_due
     }
 
     /// Ends the role once the successor has everything. If it takes more than a tick, the election decides freely.
-    pub(super) fn yield_if_due(&mut self) {
-        let (Role::Leading(leading), Some(quorum)) = (&self.member.role, &mut self.member.quorum) else { return };
-        let Phase::Yielding { successor, until_ms } = leading.phase else { return };
-        let last = leading.leader.history().last();
+    pub(super) fn yield_if_due(&self, pending: &PendingQueue, quorum: &mut Quorum, cx: &mut Context<impl SharedTree>) {
+        let Phase::Yielding { successor, until_ms } = self.phase else { return };
+        let last = self.leader.history().last();
         let has_all = |(logged, id)| id == successor && (logged >= last || last.counter() == 0);
-        if self.member.pending.is_empty() && (successor == quorum.me || leading.leader.voting_followers().any(has_all))
-        {
+
+        if pending.is_empty() && (successor == quorum.me || self.leader.voting_followers().any(has_all)) {
             quorum.election.nominate(successor);
-            self.end_role(format!("server.{successor} is to lead the next epoch"));
-        } else if self.now.ms() >= until_ms {
-            self.end_role(format!("server.{successor} has not caught up within a tick"));
+            cx.end_role(format!("server.{successor} is to lead the next epoch"));
+        } else if cx.now.ms() >= until_ms {
+            cx.end_role(format!("server.{successor} has not caught up within a tick"));
         }
     }
 }

@@ -11,37 +11,33 @@ mod clients;
 
 pub(super) use clients::{HeldClients, Request};
 
+use super::clients::Clients;
+use super::context::Context;
 use super::pending::Pending;
 use super::propose::THIS_SERVER;
-use super::role::Role;
-use super::{Mode, Output, SharedTree, Step};
+use super::requests::refuse_clients;
+use super::role::{Learning, Role};
+use super::sessions::refuse_session;
+use super::{Mode, SharedTree};
 use crate::mutant::{self, Mutant};
-use crate::reactor::{CloseReason, Submission, Wanted};
-use crate::state::engine::ConnectionKey;
+use crate::reactor::{CloseReason, Delivery, Submission, Wanted};
+use crate::state::engine::Engine;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
-use crate::wire::proto::session::SessionId;
 use clients::{Position, Release};
 
-impl<S: SharedTree> Step<'_, S> {
-    /// The earliest time at which the packets of this step may have arrived. An overdue timer shows a pause that the
-    /// driver has not noticed yet.
-    pub(super) fn arrival_ms(&self) -> i64 {
-        self.now.read_until_ms.min(self.member.next_check_ms.unwrap_or(i64::MAX))
-    }
-
+impl Clients {
     /// This member stops serving. Its clients are held if they can be, and otherwise disconnected.
-    pub(super) fn hold_clients(&mut self) {
-        if self.member.hold.is_some() {
+    pub(super) fn begin_hold(&mut self, role: &mut Role, cx: &mut Context<impl SharedTree>) {
+        if self.hold.is_some() {
             return;
         }
-        let (member, now_ms) = (&mut *self.member, self.now.ms());
-        if !member.settings.holds_clients || !member.is_in_epoch() {
-            return self.disconnect_all_clients(CloseReason::NoLeader);
+        if !cx.settings.holds_clients || !cx.status.is_in_epoch() {
+            return role.disconnect_clients(self, CloseReason::NoLeader, cx);
         }
 
-        let (mut requests, mut unfinished) = member.pending.take_requests();
-        if let Role::Learning(learning) = &mut member.role {
+        let (mut requests, mut unfinished) = self.pending.take_requests();
+        if let Role::Learning(learning) = role {
             learning.forwarding.take_requests(&mut requests, &mut unfinished);
             unfinished.extend(std::mem::take(&mut learning.sessions).into_resuming());
         }
@@ -51,159 +47,170 @@ impl<S: SharedTree> Step<'_, S> {
         let mut handshakes = Vec::new();
         for (session, Request { requester, .. }) in &requests {
             if let Some((timeout_ms, _)) = requester.opens {
-                member.engine.sessions.disown(*session, requester.connection);
+                self.engine.sessions.disown(*session, requester.connection);
                 handshakes.push((requester.connection, timeout_ms));
             }
         }
 
         // The order of a hash table must not reach the outputs.
         unfinished.sort_unstable();
-        unfinished
-            .into_iter()
-            .for_each(|(session, connection)| self.drop_client(session, connection, CloseReason::OutcomeUnknown));
+        for (session, connection) in unfinished {
+            self.drop_client(session, connection, CloseReason::OutcomeUnknown, cx);
+        }
+
         let mut unadmitted = Vec::new();
-        if let Role::Leading(leading) = &mut self.member.role {
+        if let Role::Leading(leading) = role {
             for submission in leading.admission.take_own() {
                 match submission.what {
                     Wanted::NewSession { timeout_ms } => handshakes.push((submission.connection, timeout_ms)),
                     _ => unadmitted.push(submission),
                 }
             }
-            leading.leader.take_waiting_clients().into_iter().for_each(|client| self.refuse_session(client, false));
+            leading.leader.take_waiting_clients().into_iter().for_each(|client| refuse_session(client, false, cx));
         }
 
-        let engine = &self.member.engine;
-        let sessions = engine.sessions.connected(THIS_SERVER).chain(engine.local_sessions.connected(THIS_SERVER));
-        let (epoch, visible) = (self.member.status.epoch_start.0 >> 32, self.shared.read(Tree::last_transaction));
-        let proposed =
-            self.member.role.learning().map_or(Zxid(epoch << 32).max(visible), |learning| learning.learner.last_made());
-        let stock_contact_ms = self.member.role.learning().filter(|it| !it.has_extension).map(|it| it.contact_ms);
-        let position = Position { epoch, visible, proposed };
-
-        let mut hold = HeldClients::new(position, sessions, &self.member.leases, stock_contact_ms, now_ms);
+        let mut hold = self.connections_to_hold(role.learning(), cx);
         for (connection, timeout_ms) in handshakes {
-            hold.push_handshake(connection, timeout_ms, now_ms);
+            hold.push_handshake(connection, timeout_ms, cx.now.ms());
         }
         for (session, request) in requests {
-            if self.member.engine.table_of(session).connection(session) == Some(request.requester.connection) {
+            if self.engine.table_of(session).connection(session) == Some(request.requester.connection) {
                 hold.push(session, request);
             }
         }
-        self.member.hold = Some(hold);
-        let refused = self.hold_requests(unadmitted, self.now.us);
-        self.refuse_clients(refused, CloseReason::NoLeader);
+        self.hold = Some(hold);
+        self.hold_requests(unadmitted, cx.now.us, cx);
 
-        self.shared.write(|_| self.shared.pause_reactors(true));
-        self.close_overdue_clients();
+        cx.shared.write(|_| cx.shared.pause_reactors(true));
+        self.close_overdue_held(cx);
     }
 
-    /// Closes a connection, and refuses whatever it has still submitted.
-    pub(super) fn drop_client(&mut self, session: SessionId, connection: ConnectionKey, reason: CloseReason) {
-        self.member.engine.table_of(session).disown(session, connection);
-        self.disconnect(connection, reason);
+    fn connections_to_hold(&self, learning: Option<&Learning>, cx: &Context<impl SharedTree>) -> HeldClients {
+        let epoch = cx.status.epoch_start.0 >> 32;
+        let visible = cx.shared.read(Tree::last_transaction);
+        let proposed = learning.map_or(Zxid(epoch << 32).max(visible), |learning| learning.learner.last_made());
+
+        let Engine { sessions, local_sessions, .. } = &self.engine;
+        let connected = sessions.connected(THIS_SERVER).chain(local_sessions.connected(THIS_SERVER));
+        let stock_contact_ms = learning.filter(|it| !it.has_extension).map(|it| it.contact_ms);
+        HeldClients::new(Position { epoch, visible, proposed }, connected, &self.leases, stock_contact_ms, cx.now.ms())
     }
 
     /// The sessions of these clients are at risk, so they must look for another server.
-    pub(super) fn close_overdue_clients(&mut self) {
-        let now_ms = self.now.ms();
-        while let Some(hold) = &mut self.member.hold {
-            let Some((session, connection)) = hold.pop_overdue(now_ms) else {
-                if hold.connections() == 0 {
-                    self.disconnect_all_clients(CloseReason::NoLeader);
-                }
-                return;
-            };
-            self.drop_client(session, connection, CloseReason::NoLeader);
+    pub(super) fn close_overdue_held(&mut self, cx: &mut Context<impl SharedTree>) {
+        while let Some(hold) = &mut self.hold
+            && let Some((session, connection)) = hold.pop_overdue(cx.now.ms())
+        {
+            self.drop_client(session, connection, CloseReason::NoLeader, cx);
+        }
+
+        if self.hold.as_ref().is_some_and(|hold| hold.connections() == 0) {
+            self.disconnect_all(CloseReason::NoLeader, cx);
         }
     }
 
-    /// Keeps what a reactor gathered before it was paused. Returns the rest, which is refused.
-    pub(super) fn hold_requests(&mut self, submissions: Vec<Submission>, since_us: i64) -> Vec<Submission> {
+    /// Keeps the writes that a reactor gathered before it was paused, and refuses the rest.
+    pub(super) fn hold_requests(
+        &mut self,
+        submissions: Vec<Submission>,
+        since_us: i64,
+        cx: &mut Context<impl SharedTree>,
+    ) {
         let mut refused = Vec::new();
         for Submission { connection, what } in submissions {
-            match what {
-                Wanted::Write { session, xid, op, body, identities, reads }
-                    if self.member.hold.is_some()
-                        && self.member.engine.table_of(session).connection(session) == Some(connection) =>
+            match (what, &mut self.hold) {
+                (Wanted::Write { session, xid, op, body, identities, reads }, Some(hold))
+                    if self.engine.table_of(session).connection(session) == Some(connection) =>
                 {
-                    let requester = self.requester(connection, (xid, op, body), identities, reads, since_us);
-                    let hold = self.member.hold.as_mut().expect("checked above");
+                    let requester = self.intake.requester(connection, (xid, op, body), identities, reads, since_us);
                     hold.push(session, Request { after: None, requester });
                 }
-                what => refused.push(Submission { connection, what }),
+                (what, _) => refused.push(Submission { connection, what }),
             }
         }
-        refused
+
+        refuse_clients(refused, CloseReason::NoLeader, cx);
     }
 
-    /// Applies the next transaction, and keeps its results.
-    pub(super) fn apply_held(&mut self, pending: Pending) {
-        let (shared, zxid, session) = (self.shared, pending.zxid, pending.session);
-        let requests = self.member.hold.as_mut().expect("clients are held").take_answered(&pending);
-        let record = pending.record().expect("only transactions are pending while clients are held");
-        let mut deliveries = Vec::new();
-        shared.write(|tree| deliveries = self.apply_for(tree, zxid, session, record, &requests));
+    /// Keeps the results of a transaction that was applied during the hold.
+    pub(super) fn keep_results(
+        &mut self,
+        applied: &Pending,
+        deliveries: Vec<Delivery>,
+        requests: Vec<Request>,
+        cx: &mut Context<impl SharedTree>,
+    ) {
         if mutant::is(Mutant::UncommittedResultsDelivered) {
-            return (0..).zip(deliveries).for_each(|(reactor, delivery)| self.deliver(reactor, delivery));
+            return (0..).zip(deliveries).for_each(|(reactor, delivery)| cx.deliver(reactor, delivery));
         }
-        // A digest mismatch disconnects all clients.
-        if self.member.hold.as_mut().is_some_and(|hold| !hold.keep(&pending, deliveries, requests)) {
-            self.give_up_hold(CloseReason::SnapshotSync, "too much has changed meanwhile");
+
+        // A digest mismatch in this transaction may have ended the hold.
+        if let Some(hold) = &mut self.hold
+            && !hold.keep(applied, deliveries, requests)
+        {
+            self.give_up_hold(CloseReason::SnapshotSync, "too much has changed meanwhile", cx);
         }
     }
 
     /// The leader's history ends at `zxid`. The results of later transactions are dropped, and their requests wait again.
-    pub(super) fn truncate_held(&mut self, zxid: Zxid) {
-        let Some(hold) = &mut self.member.hold else { return };
-        match hold.truncate(zxid) {
-            Some(closed) => {
-                closed.into_iter().for_each(|connection| self.disconnect(connection, CloseReason::OutcomeUnknown))
-            }
-            None => {
-                self.give_up_hold(CloseReason::DataInDoubt, "the leader lacks transactions that they may have seen")
-            }
-        }
+    pub(super) fn truncate_held(&mut self, zxid: Zxid, cx: &mut Context<impl SharedTree>) {
+        let Some(hold) = &mut self.hold else { return };
+        let Some(closed) = hold.truncate(zxid) else {
+            let why = "the leader lacks transactions that they may have seen";
+            return self.give_up_hold(CloseReason::DataInDoubt, why, cx);
+        };
+
+        closed.into_iter().for_each(|connection| cx.disconnect(connection, CloseReason::OutcomeUnknown));
     }
 
-    pub(super) fn give_up_hold(&mut self, reason: CloseReason, why: &str) {
-        if let Some(hold) = &self.member.hold {
+    pub(super) fn give_up_hold(&mut self, reason: CloseReason, why: &str, cx: &mut Context<impl SharedTree>) {
+        if let Some(hold) = &self.hold {
             tracing::info!(connections = hold.connections(), why, "disconnecting the clients that waited for a leader");
-            self.disconnect_all_clients(reason);
+            self.disconnect_all(reason, cx);
         }
     }
 
     /// This member serves in `epoch`, so everything that it has applied is committed.
-    pub(super) fn release_clients(&mut self, epoch: i64) {
-        if self.member.mode() == Mode::Leading && !self.member.settings.leader_serves {
-            self.give_up_hold(CloseReason::NotServing, "this server leads, and leaderServes is off");
+    /// Returns the requests that must be submitted again.
+    pub(super) fn end_hold(
+        &mut self,
+        epoch: i64,
+        role: &mut Role,
+        cx: &mut Context<impl SharedTree>,
+    ) -> Vec<Submission> {
+        if role.mode() == Mode::Leading && !cx.settings.leader_serves {
+            self.give_up_hold(CloseReason::NotServing, "this server leads, and leaderServes is off", cx);
         }
-        let (shared, Some(hold)) = (self.shared, self.member.hold.take()) else { return };
-        self.review_keeper_offers();
-        assert!(!self.member.is_partial, "ATOMIC: clients resume on an incomplete snapshot");
+        let Some(hold) = self.hold.take() else { return Vec::new() };
+
+        self.review_keeper_offers(role.has_keeper_writes(cx.settings), cx);
         let Release { deliveries, closed, resumed, resubmitted, position } =
-            hold.release(epoch, |session, connection| self.member.engine.table_of(session).is_at(session, connection));
-        shared.write(|_| {
-            deliveries.into_iter().for_each(|(reactor, delivery)| shared.deliver(reactor, delivery));
+            hold.release(epoch, |session, connection| self.engine.table_of(session).is_at(session, connection));
+
+        cx.shared.write(|_| {
+            deliveries.into_iter().for_each(|(reactor, delivery)| cx.shared.deliver(reactor, delivery));
             for (session, connection) in closed {
-                self.drop_client(session, connection, CloseReason::OutcomeUnknown);
+                self.drop_client(session, connection, CloseReason::OutcomeUnknown, cx);
                 // End a local session too. The leader does not track it, and so could not reject the writes of the old
                 // connection after the client has reconnected.
-                self.member.engine.local_sessions.remove(session);
+                self.engine.local_sessions.remove(session);
             }
+
             // The deliveries may register watches.
-            (0..self.member.settings.reactors).for_each(|reactor| shared.set_watching(reactor));
-            shared.pause_reactors(false);
+            (0..cx.settings.reactors).for_each(|reactor| cx.shared.set_watching(reactor));
+            cx.shared.pause_reactors(false);
         });
-        (0..self.member.settings.reactors).for_each(|reactor| self.emit(Output::Wake(reactor)));
+        cx.wake_reactors();
         tracing::info!(
             connections = resumed,
             resubmitted = resubmitted.len(),
             "resuming the clients that waited for a leader"
         );
-        if self.member.mode().forwards() {
-            self.member.role.as_learner().learner.note_leader_zxid(position.proposed);
-            self.report_sessions(self.member.role.history().last());
+
+        if let Role::Learning(learning) = role {
+            learning.learner.note_leader_zxid(position.proposed);
+            learning.report_sessions(&mut self.engine.sessions, cx);
         }
-        self.requests(self.member.generation, self.now.us, resubmitted);
+        resubmitted
     }
 }

@@ -1,106 +1,122 @@
 //! The learner's side of a TRUNC or SNAP sync: the files and the tree are replaced while no client is served.
 
+use super::clients::Clients;
+use super::context::Context;
+use super::digests::Digests;
+use super::pending::PendingQueue;
+use super::quorum::Quorum;
 use super::reconfig::put_configuration;
-use super::role::Stage;
-use super::{Job, Output, SharedTree, Step};
+use super::replica::Extent;
+use super::role::{Learning, Stage};
+use super::{Job, Output, SharedTree};
 use crate::arbiter::Arbiter;
 use crate::reactor::CloseReason;
+use crate::state::engine::Rules;
 use crate::state::tree::Tree;
-use crate::wire::proto::{Zxid, path};
+use crate::wire::proto::Zxid;
 
-impl<S: SharedTree> Step<'_, S> {
-    pub(super) fn truncate(&mut self, zxid: Zxid) {
-        if self.check_leader(|arbiter, facts| arbiter.check_sync_to(zxid, facts.now_ms)).is_some() {
-            self.truncate_held(zxid);
-            self.begin_file_job(Job::Truncate(zxid, self.member.hold.is_some()));
+impl Learning {
+    pub(super) fn truncate(
+        &mut self,
+        zxid: Zxid,
+        quorum: &mut Quorum,
+        clients: &mut Clients,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        let now_ms = cx.now.ms();
+        if quorum.check_leader(cx, |arbiter| arbiter.check_sync_to(zxid, now_ms)) {
+            clients.truncate_held(zxid, cx);
+            self.begin_file_job(Job::Truncate(zxid, clients.hold.is_some()), &clients.pending, cx);
         }
     }
 
-    pub(super) fn receive_snapshot(&mut self, zxid: Zxid) {
-        let link = self.member.role.as_learner().link;
-        if self.check_leader(|arbiter, facts| arbiter.check_sync_to(zxid, facts.now_ms)).is_some() {
-            self.give_up_hold(
-                CloseReason::SnapshotSync,
-                "a snapshot does not show what became of their requests and watches",
-            );
-            self.begin_file_job(Job::ReceiveSnapshot { link, zxid });
+    pub(super) fn receive_snapshot(
+        &mut self,
+        zxid: Zxid,
+        quorum: &mut Quorum,
+        clients: &mut Clients,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        let now_ms = cx.now.ms();
+        if quorum.check_leader(cx, |arbiter| arbiter.check_sync_to(zxid, now_ms)) {
+            let why = "a snapshot does not show what became of their requests and watches";
+            clients.give_up_hold(CloseReason::SnapshotSync, why, cx);
+            self.begin_file_job(Job::ReceiveSnapshot { link: self.link, zxid }, &clients.pending, cx);
         }
     }
 
-    fn begin_file_job(&mut self, job: Job) {
-        assert!(self.member.pending.is_empty(), "{job:?} begins while transactions are pending");
-        self.member.role.as_learner().stage = Stage::ReplacingFiles;
-        self.emit(Output::Job(job));
+    fn begin_file_job(&mut self, job: Job, pending: &PendingQueue, cx: &mut Context<impl SharedTree>) {
+        assert!(pending.is_empty(), "{job:?} begins while transactions are pending");
+
+        self.stage = Stage::ReplacingFiles;
+        cx.emit(Output::Job(job));
     }
 
     /// The same leader is asked for a snapshot, without an election. An election could lead to another leader with a
     /// new epoch, to which this server must report its real history.
-    pub(super) fn cannot_truncate(&mut self, why: &str) {
-        let learning = self.member.role.as_learner();
-        learning.stage = Stage::Syncing;
-        let leader = learning.dial.leader;
-        self.give_up_hold(CloseReason::SnapshotSync, "the log cannot be truncated");
-        let quorum = self.member.quorum();
-        (quorum.wants_snapshot, quorum.successor) = (true, Some(leader));
-        self.end_role(format!("{why}; requesting a SNAP sync instead"));
+    pub(super) fn cannot_truncate(&mut self, why: &str, quorum: &mut Quorum, cx: &mut Context<impl SharedTree>) {
+        self.stage = Stage::Syncing;
+
+        quorum.dialler.wants_snapshot = true;
+        quorum.successor = Some(self.dial.leader);
+        cx.end_role(format!("{why}; requesting a SNAP sync instead"));
     }
 
+    pub(super) fn files_replaced(&mut self, cx: &Context<impl SharedTree>) {
+        assert_eq!(self.stage, Stage::ReplacingFiles, "files were replaced outside a sync");
+
+        self.stage = Stage::Syncing;
+        self.learner.installed(cx.shared.read(Tree::zxid), cx.now.ms());
+    }
+}
+
+impl Quorum {
     /// The files were loaded again: after a truncation, or because the leader's snapshot was unreadable or refused.
-    pub(super) fn reloaded(&mut self, mut tree: Tree, is_partial: bool, loss: Option<String>, failure: Option<String>) {
-        put_configuration(&self.member.quorum().membership, &mut tree, self.now.wall_ms);
-        self.replace_tree(tree, is_partial);
-        self.files_replaced();
+    pub(super) fn reloaded(
+        &mut self,
+        extent: Extent,
+        loss: Option<String>,
+        failure: Option<String>,
+        clients: &mut Clients,
+        cx: &mut Context<impl SharedTree>,
+    ) {
         if let Some(why) = failure {
-            self.end_role(why);
+            cx.end_role(why);
         }
+
         if let Some(why) = loss {
-            self.arbitrate(|arbiter, _| arbiter.data_lost(why));
-            self.give_up_hold(CloseReason::DataInDoubt, "this server's files are damaged");
-            self.end_role("this server's files are damaged");
+            self.arbiter.data_lost(why);
+            self.carry_out_arbitration(cx);
+            clients.give_up_hold(CloseReason::DataInDoubt, "this server's files are damaged", cx);
+            cx.end_role("this server's files are damaged");
         }
-        if self.member.ending.is_none() && self.member.role.learning().is_some() {
-            self.arbitrate(Arbiter::adopt_history);
+
+        if cx.ending.is_none() {
+            self.arbitrate(extent, cx, Arbiter::adopt_history);
         }
     }
 
-    pub(super) fn snapshot_received(&mut self, mut tree: Tree) {
-        if self.check_leader(|arbiter, _| arbiter.check_snapshot(&tree)).is_none() {
-            return self.emit(Output::Job(Job::Reload));
+    /// Prepares the files and the leader's tree for the installation. Returns false if the arbiter refuses the tree.
+    pub(super) fn accept_snapshot(
+        &mut self,
+        tree: &mut Tree,
+        digests: &mut Digests,
+        rules: &Rules,
+        cx: &mut Context<impl SharedTree>,
+    ) -> bool {
+        if !self.check_leader(cx, |arbiter| arbiter.check_snapshot(tree)) {
+            return false;
         }
-        if self.member.quorum().arbiter.disputes.opponent().is_some() {
-            self.member.digests.repaired();
+
+        if self.arbiter.disputes.opponent().is_some() {
+            digests.repaired();
         }
-        self.arbitrate(|arbiter, _| arbiter.prepare_for_snapshot(tree.zxid()));
+        self.arbiter.prepare_for_snapshot(tree.zxid());
+        self.carry_out_arbitration(cx);
 
-        if !self.member.engine.rules().reconfig {
-            put_configuration(&self.member.quorum().membership, &mut tree, self.now.wall_ms);
+        if !rules.reconfig {
+            put_configuration(&self.membership, tree, cx.now.wall_ms);
         }
-        // A reconfiguration in the snapshot is on disk before the snapshot is.
-        let text = tree.get(path::CONFIG).and_then(|node| node.data());
-        if let Some(next) = self.member.quorum().membership.newer(text) {
-            self.propose_configuration(next);
-        }
-        let zxid = tree.zxid();
-        self.replace_tree(tree, true);
-        self.emit(Output::Job(Job::InstallSnapshot(zxid)));
-    }
-
-    pub(super) fn replace_tree(&mut self, mut tree: Tree, is_partial: bool) {
-        self.member.is_partial = is_partial;
-        self.member.digests.samples.clear();
-        self.shared.write(|current| std::mem::swap(current, &mut tree));
-        self.reset_sessions();
-    }
-
-    pub(super) fn snapshot_installed(&mut self) {
-        self.files_replaced();
-        self.arbitrate(Arbiter::adopt_history);
-    }
-
-    fn files_replaced(&mut self) {
-        let learning = self.member.role.as_learner();
-        assert_eq!(learning.stage, Stage::ReplacingFiles, "files were replaced outside a sync");
-        learning.stage = Stage::Syncing;
-        learning.learner.installed(self.shared.read(Tree::zxid), self.now.ms());
+        true
     }
 }

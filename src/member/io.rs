@@ -338,6 +338,16 @@ impl Status {
         outstanding_divisor: 1,
         serving_since_ms: 0,
     };
+
+    /// Whether this member has begun to serve in its current role. A leader may be handing over by now.
+    pub(super) fn is_in_epoch(&self) -> bool {
+        self.epoch_start != Zxid::ZERO
+    }
+
+    /// The epoch in which this member serves, or 0.
+    pub(super) fn epoch(&self) -> i64 {
+        self.epoch_start.epoch().into()
+    }
 }
 
 /// How long a hold of the tree's lock was waited for, and how long it lasted. Used for metrics only.

@@ -1,31 +1,34 @@
 //! Decides which connections may send the writes of ClickHouse Keeper. Only a leader that has announced them can prepare
 //! them. A client reads the feature flags once, so its connection is closed when another kind of leader takes over.
 
+use super::clients::Clients;
+use super::context::Context;
 use super::role::Role;
-use super::{Member, SharedTree, Step};
-use crate::consensus::extension::Field;
+use super::{Settings, SharedTree};
 use crate::reactor::CloseReason;
 
-impl Member {
-    /// Whether the current leader, which may be this member, prepares Keeper's writes.
-    pub(super) fn has_keeper_writes(&self) -> bool {
-        match &self.role {
-            Role::Leading(_) => self.settings.keeper_extensions && self.settings.has_extension,
-            role => role.learning().is_some_and(|learning| learning.has_keeper_writes),
-        }
-    }
-
-    /// The field for LEADERINFO. An observer master passes on what its leader has announced.
-    pub(super) fn keeper_announcement(&self) -> Option<Field> {
-        self.has_keeper_writes().then_some(Field::KeeperWrites)
+impl Settings {
+    /// Whether this server prepares Keeper's writes when it leads.
+    pub(super) fn prepares_keeper_writes(&self) -> bool {
+        self.keeper_extensions && self.has_extension
     }
 }
 
-impl<S: SharedTree> Step<'_, S> {
+impl Role {
+    /// Whether the current leader, which may be this member, prepares Keeper's writes.
+    pub(super) fn has_keeper_writes(&self, settings: &Settings) -> bool {
+        match self {
+            Role::Leading(_) => settings.prepares_keeper_writes(),
+            Role::Learning(learning) => learning.has_keeper_writes,
+            _ => false,
+        }
+    }
+}
+
+impl Clients {
     /// To be called before held clients resume. The reactors are paused, so none makes an offer meanwhile.
-    pub(super) fn review_keeper_offers(&mut self) {
-        let (is_allowed, engine) = (self.member.has_keeper_writes(), &self.member.engine);
-        let tables = [&engine.sessions, &engine.local_sessions];
+    pub(super) fn review_keeper_offers(&mut self, is_allowed: bool, cx: &mut Context<impl SharedTree>) {
+        let tables = [&self.engine.sessions, &self.engine.local_sessions];
         let revoked = tables.map(|table| table.allow_keeper_writes(is_allowed)).concat();
         if !revoked.is_empty() {
             tracing::warn!(
@@ -33,8 +36,9 @@ impl<S: SharedTree> Step<'_, S> {
                 "closing ClickHouse connections: the new leader does not have keeperExtensions.enabled"
             );
         }
-        revoked
-            .into_iter()
-            .for_each(|(session, connection)| self.drop_client(session, connection, CloseReason::KeeperExtensions));
+
+        for (session, connection) in revoked {
+            self.drop_client(session, connection, CloseReason::KeeperExtensions, cx);
+        }
     }
 }

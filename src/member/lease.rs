@@ -6,7 +6,7 @@
 //! client gives up first even if the member freezes and cannot close the connection. [`super::claims`] has the leader's
 //! side, and [`super::heartbeat`] the messages. Must not depend on `Member`.
 
-use super::Now;
+use super::{Now, Status};
 use crate::mutant::{self, Mutant};
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::wire::proto::Zxid;
@@ -153,7 +153,8 @@ pub(super) struct Leases {
 impl Leases {
     /// The member begins to serve. The new leader knows no claim.
     pub fn begin_role(&mut self, terms: Terms, proof: Option<Proof>) {
-        (self.terms, self.proof) = (terms, proof);
+        self.terms = terms;
+        self.proof = proof;
         self.prolonged_ms = None;
         self.waiting.clear();
         self.releases.clear();
@@ -288,7 +289,8 @@ impl Leases {
     /// Returns whether a lease was renewed.
     pub fn renew(&mut self, applied: Zxid, now_ms: i64) -> bool {
         let Some(proof) = self.advance(applied, now_ms) else { return false };
-        let (terms, uncovered) = (self.terms, self.uncovered.len());
+        let terms = self.terms;
+        let uncovered = self.uncovered.len();
         self.uncovered
             .retain(|session| self.leases.get_mut(session).is_some_and(|lease| !lease.renew(proof, terms, now_ms)));
         let is_due = |timeout_ms: i64| now_ms - self.renewed_ms >= timeout_ms * RENEWAL_PERCENT / 100;
@@ -345,6 +347,11 @@ impl Leases {
 
     pub fn deadline(&self) -> Option<i64> {
         self.first_close_ms
+    }
+
+    /// Reads show every write that was acknowledged this long ago. `None` without a proof in the current epoch.
+    pub fn read_age_ms(&self, status: &Status, now: Now) -> Option<i64> {
+        self.proven_ms().filter(|_| status.is_in_epoch()).map(|proven_ms| now.ms() - proven_ms)
     }
 
     /// The tree has every write that was acknowledged before this time.

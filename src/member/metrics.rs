@@ -1,9 +1,10 @@
 //! The metrics of the write path, counted where Apache ZooKeeper's request processors count theirs. No decision
 //! depends on them.
 
-use super::pending::{Pending, Work};
-use super::{LockTimes, Member, Mode, Now};
-use crate::consensus::zab::{LinkId, Packet, kind};
+use super::context::Context;
+use super::pending::{Pending, PendingQueue, Work};
+use super::{LockTimes, Mode, Now, SharedTree};
+use crate::consensus::zab::{self, Leader, LinkId, Packet, kind};
 use crate::reactor::{Sizes, Submission};
 use crate::state::tree::Outcome;
 use crate::telemetry::metrics::{self, Provider, Readings, Summary, namespace_of};
@@ -46,10 +47,12 @@ pub(super) struct Metrics {
     pub leader: LeaderCounts,
     /// The sizes of this epoch's proposals.
     pub proposals: Sizes,
-    /// The requests that were prepared since [`Member::record_proposal_time`], and how long that took.
+    /// The requests that were prepared since [`super::Member::record_proposal_time`], and how long that took.
     pub prepared: (u32, i64),
     unavailable_since_us: Option<i64>,
     syncing_since_us: Option<i64>,
+    #[cfg(any(test, feature = "simulation"))]
+    pub rejection: Option<(LinkId, zab::Rejection)>,
 }
 
 impl Metrics {
@@ -61,6 +64,8 @@ impl Metrics {
             prepared: (0, 0),
             unavailable_since_us: None,
             syncing_since_us: None,
+            #[cfg(any(test, feature = "simulation"))]
+            rejection: None,
         }
     }
 
@@ -115,37 +120,45 @@ impl Metrics {
             }
         }
     }
+
+    /// `Follower.processPacket`.
+    pub fn count_proposal(&mut self, record: &[u8], now: Now) {
+        self.readings.add(metrics::LEARNER_PROPOSAL_RECEIVED_COUNT, 1);
+        record_age(&mut self.readings, metrics::PROPOSAL_LATENCY, record, now.wall_ms);
+    }
+
+    pub fn count_commit(&mut self, packet: &Packet) {
+        if matches!(packet.kind, kind::COMMIT | kind::INFORM) {
+            self.readings.add(metrics::LEARNER_COMMIT_RECEIVED_COUNT, packet.commit_count().into());
+        }
+    }
+
+    /// Only the simulator and the tests read it.
+    pub fn note_rejection(&mut self, _link: LinkId, _rejection: zab::Rejection) {
+        #[cfg(any(test, feature = "simulation"))]
+        self.rejection.get_or_insert((_link, _rejection));
+    }
 }
 
-impl Member {
-    /// `Follower.processPacket`.
-    pub(super) fn count_proposal(&mut self, record: &[u8], now: Now) {
-        if self.mode().forwards() {
-            self.metrics.readings.add(metrics::LEARNER_PROPOSAL_RECEIVED_COUNT, 1);
-            record_age(&mut self.metrics.readings, metrics::PROPOSAL_LATENCY, record, now.wall_ms);
-        }
-    }
+/// Samples the latency of acknowledgements (`Leader.processAck`). An ACK covers all proposals since the last one.
+pub(super) fn count_ack(
+    leader: &Leader,
+    link: LinkId,
+    packet: &Packet,
+    pending: &PendingQueue,
+    cx: &mut Context<impl SharedTree>,
+) {
+    let every = cx.settings.ack_logging_frequency;
+    if packet.kind == kind::ACK
+        && every > 0
+        && let Some(acked) = leader.acked(link).filter(|acked| acked.0 / every < packet.zxid.0 / every)
+        && let Some(voter) = leader.member(link)
+    {
+        let covered = pending.iter().take_while(|pending| pending.zxid <= packet.zxid);
+        let sampled = covered.filter(|pending| pending.zxid > acked && pending.zxid.0 % every == 0);
 
-    pub(super) fn count_commit(&mut self, packet: &Packet) {
-        if matches!(packet.kind, kind::COMMIT | kind::INFORM) && self.mode().forwards() {
-            self.metrics.readings.add(metrics::LEARNER_COMMIT_RECEIVED_COUNT, packet.commit_count().into());
-        }
-    }
-
-    /// Samples the latency of acknowledgements (`Leader.processAck`). An ACK covers all proposals since the last one.
-    pub(super) fn count_ack(&mut self, link: LinkId, packet: &Packet, now: Now) {
-        let every = self.settings.ack_logging_frequency;
-        if packet.kind == kind::ACK
-            && every > 0
-            && let Some(leading) = self.role.leading()
-            && let Some(acked) = leading.leader.acked(link).filter(|acked| acked.0 / every < packet.zxid.0 / every)
-            && let Some(voter) = leading.leader.member(link)
-        {
-            let covered = self.pending.iter().take_while(|pending| pending.zxid <= packet.zxid);
-            let sampled = covered.filter(|pending| pending.zxid > acked && pending.zxid.0 % every == 0);
-            for age in sampled.filter_map(|pending| age_ms(pending.record()?, now.wall_ms)) {
-                self.metrics.readings.record_for(metrics::ACK_LATENCY, voter.to_string(), age);
-            }
+        for age in sampled.filter_map(|pending| age_ms(pending.record()?, cx.now.wall_ms)) {
+            cx.metrics.readings.record_for(metrics::ACK_LATENCY, voter.to_string(), age);
         }
     }
 }
@@ -199,7 +212,8 @@ impl ApplyCounts {
     }
 
     pub fn count(&mut self, metrics: &mut Metrics, pending: &Pending, now: Now) {
-        let (readings, requester) = (&mut metrics.readings, pending.requester());
+        let readings = &mut metrics.readings;
+        let requester = pending.requester();
         self.reads += requester.map_or(0, |requester| requester.reads.len() as u32);
         let latency_us = requester.map(|requester| (now.us - requester.since_us).max(0));
         if let Some(us) = latency_us.filter(|_| !matches!(pending.work, Work::Sync(..))) {
@@ -243,7 +257,8 @@ impl ApplyCounts {
         if writes == 0 {
             return;
         }
-        let (waited_ms, took_ms) = (ms(times.waited_us as i64), ms(times.held_us as i64));
+        let waited_ms = ms(times.waited_us as i64);
+        let took_ms = ms(times.held_us as i64);
         for (summary, value) in [
             (metrics::READ_COMMIT_PROC_REQ_QUEUED, i64::from(self.reads)),
             (metrics::WRITE_COMMIT_PROC_REQ_QUEUED, self.queued as i64),

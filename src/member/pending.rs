@@ -179,7 +179,9 @@ impl PendingQueue {
     /// Takes out everything that concerns clients. The transactions stay, because the log has them.
     pub fn take_requests(&mut self) -> Taken {
         let (mut requests, mut unfinished) = Taken::default();
-        (self.requesters, self.barriers) = (0, 0);
+        self.requesters = 0;
+        self.barriers = 0;
+
         for Pending { zxid, session, work } in std::mem::take(&mut self.queue) {
             match work {
                 Work::Txn { record, xid, op, requester } => {

@@ -1,15 +1,20 @@
 //! On a leader or a standalone server: turns requests into transactions and proposes them (`PrepRequestProcessor`,
 //! `Leader.propose`).
 
+use super::clients::Clients;
+use super::context::Context;
 use super::forward::ForwardedRequest;
-use super::pending::{Pending, Work};
-use super::requests::Write;
-use super::role::Phase;
-use super::{LockTimes, Mode, Output, SharedTree, Step};
-use crate::consensus::zab::LinkId;
+use super::metrics::Metrics;
+use super::pending::{Pending, Requester, Work};
+use super::reconfig::prepared_configuration;
+use super::requests::{Accepted, Write};
+use super::role::Leading;
+use super::{LockTimes, Mode, Output, SharedTree};
+use crate::config::Ensemble;
+use crate::consensus::zab::{self, LinkId};
 use crate::mutant::{self, Mutant};
 use crate::reactor::{Submission, Wanted};
-use crate::state::engine::{Before, Prepared, Request};
+use crate::state::engine::{Before, Engine, Prepared, Request, SessionTable};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::jute::{Encode, Reader};
@@ -17,6 +22,7 @@ use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{Class, ErrorCode, OpCode, Zxid, keeper};
 use bytes::Bytes;
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// The usual bytes of a record beyond those of its request: header, digest and counter.
@@ -32,6 +38,29 @@ pub(super) struct Batch {
     since_us: i64,
     session_closes: u32,
     has_sync: bool,
+    /// The hold of the read lock in which it was prepared.
+    pub times: LockTimes,
+}
+
+/// The rest of a batch that is being proposed.
+pub(super) struct Proposals {
+    records: Bytes,
+    prepared: VecDeque<(Pending, Range<usize>)>,
+    since_us: i64,
+    has_sync: bool,
+    /// Set once the member has recorded the configuration that the next transaction proposes.
+    pub configuration: Option<zab::Membership>,
+}
+
+fn engine_request<'r>(
+    session: SessionId,
+    xid: i32,
+    op: OpCode,
+    body: &'r [u8],
+    identities: &'r [Id],
+    cx: &Context<impl SharedTree>,
+) -> Request<'r> {
+    Request { session, xid, op, body, identities, time_ms: cx.now.wall_ms, field_max: cx.settings.field_max }
 }
 
 impl Batch {
@@ -39,10 +68,10 @@ impl Batch {
     pub fn new(bodies: impl ExactSizeIterator<Item = usize>, since_us: i64) -> Batch {
         let prepared = Vec::with_capacity(bodies.len());
         let records = Vec::with_capacity(bodies.map(|length| length + RECORD_OVERHEAD).sum());
-        Batch { records, prepared, since_us, session_closes: 0, has_sync: false }
+        Batch { records, prepared, since_us, ..Batch::default() }
     }
 
-    pub fn for_submissions(submissions: &[Submission], since_us: i64) -> Batch {
+    fn for_submissions(submissions: &[Submission], since_us: i64) -> Batch {
         let length = |submission: &Submission| match &submission.what {
             Wanted::Write { body, .. } => body.len(),
             _ => 0,
@@ -62,100 +91,185 @@ impl Batch {
     fn push(&mut self, zxid: Zxid, session: SessionId, work: Work, start: usize) {
         self.prepared.push((Pending { zxid, session, work }, start..self.records.len()));
     }
-}
-
-impl<S: SharedTree> Step<'_, S> {
-    fn request<'r>(
-        &self,
-        session: SessionId,
-        xid: i32,
-        op: OpCode,
-        body: &'r [u8],
-        identities: &'r [Id],
-    ) -> Request<'r> {
-        let (time_ms, field_max) = (self.now.wall_ms, self.member.settings.field_max);
-        Request { session, xid, op, body, identities, time_ms, field_max }
-    }
-
-    /// Prepares a request of this server's client.
-    pub(super) fn prepare_write(&mut self, tree: &Tree, batch: &mut Batch, Write { session, requester }: Write) {
-        let (op, engine) = (requester.op, &mut self.member.engine);
-        if engine.before(session, op, &requester.body, self.member.settings.field_max) == Before::Upgrade
-            && let Some(timeout_ms) = engine.upgrade(session)
-        {
-            self.set_first_owner(session, THIS_SERVER);
-            self.prepare_own(tree, batch, session, OpCode::CREATE_SESSION, &timeout_ms.to_bytes());
-        }
-        let engine = &mut self.member.engine;
-        // closeSession is accepted from any connection of the session.
-        let needs_ownership = op != OpCode::CLOSE_SESSION && requester.opens.is_none() && self.member.quorum.is_some();
-        let has_moved = needs_ownership && !engine.sessions.own(session, THIS_SERVER);
-        let (last, start) = (engine.zxid(), batch.bytes());
-        if op == OpCode::SYNC {
-            let after = if mutant::is(Mutant::SyncAnsweredAtOnce) { Zxid::ZERO } else { last };
-            let round = self.member.role.as_leader().leader.next_round();
-            batch.has_sync = true;
-            batch.push(after, session, Work::Sync(requester, round), start);
-        } else if op == OpCode::CLOSE_SESSION && engine.is_local(session) {
-            engine.local_sessions.set_closing(session);
-            batch.push(last, session, Work::LocalClose(requester), start);
-        } else {
-            let request = self.request(session, requester.xid, op, &requester.body, &requester.identities);
-            let prepared = self.validate(tree, batch, &request, has_moved.then_some(ErrorCode::SESSION_MOVED));
-            let work = match prepared {
-                Prepared::Logged(_) => {
-                    Work::Txn { record: Bytes::new(), xid: requester.xid, op, requester: Some(requester) }
-                }
-                Prepared::Undecodable => Work::Rejected(requester),
-            };
-            batch.push(self.member.engine.zxid(), session, work, start);
-        }
-    }
 
     /// Prepares a write of the server itself.
-    pub(super) fn prepare_own(&mut self, tree: &Tree, batch: &mut Batch, session: SessionId, op: OpCode, body: &[u8]) {
-        self.prepare(tree, batch, &self.request(session, 0, op, body, &[]), None);
+    pub fn prepare_own(
+        &mut self,
+        tree: &Tree,
+        engine: &mut Engine,
+        session: SessionId,
+        op: OpCode,
+        body: &[u8],
+        cx: &Context<impl SharedTree>,
+    ) {
+        self.prepare(tree, engine, &engine_request(session, 0, op, body, &[], cx), None);
     }
 
-    /// Prepares and proposes writes of another member's clients as one batch. Each is the data and the identities of a
-    /// REQUEST packet.
-    pub(super) fn propose_forwarded(&mut self, link: LinkId, writes: &[(Bytes, Vec<Id>)]) {
-        if writes.is_empty() || !matches!(self.member.role.as_leader().phase, Phase::Serving(_)) {
-            return;
+    /// Adds the transaction of a request for which no client of this server waits.
+    fn prepare(&mut self, tree: &Tree, engine: &mut Engine, request: &Request<'_>, error: Option<ErrorCode>) {
+        let Request { session, xid, op, .. } = *request;
+        let start = self.bytes();
+
+        let zxid = match self.validate(tree, engine, request, error) {
+            Prepared::Logged(zxid) => zxid,
+            // Another member learns of the failure by a transaction, or its client would wait for ever.
+            Prepared::Undecodable => engine.refuse(request, ErrorCode::MARSHALLING_ERROR, &mut self.records),
+        };
+        self.push(zxid, session, Work::Txn { record: Bytes::new(), xid, op, requester: None }, start);
+    }
+
+    /// Validates a request, or refuses it with `error`, and appends the record to those of the batch.
+    fn validate(
+        &mut self,
+        tree: &Tree,
+        engine: &mut Engine,
+        request: &Request<'_>,
+        error: Option<ErrorCode>,
+    ) -> Prepared {
+        self.session_closes += u32::from(request.op == OpCode::CLOSE_SESSION);
+
+        match error {
+            Some(error) => Prepared::Logged(engine.refuse(request, error, &mut self.records)),
+            None => engine.prepare(tree, request, &mut self.records),
         }
-        self.member.metrics.readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, writes.len() as i64);
-        let (shared, owner) = (self.shared, self.owner_of(link));
+    }
+
+    pub fn seal(self, metrics: &mut Metrics) -> Proposals {
+        let Batch { mut records, prepared, since_us, session_closes, has_sync, times } = self;
+        metrics.count_session_closes(session_closes, times);
+
+        // BOUNDED: the history counts the bytes of records, and a long request that was refused has a short one.
+        if records.capacity() > 2 * records.len() + RECORD_OVERHEAD {
+            records.shrink_to_fit();
+        }
+        Proposals { records: records.into(), prepared: prepared.into(), since_us, has_sync, configuration: None }
+    }
+}
+
+impl Leading {
+    /// Consecutive requests are prepared under one hold of the read lock. A session is resumed between two batches,
+    /// so that it finds its earlier writes pending.
+    pub(super) fn prepare_next(
+        &mut self,
+        submissions: &mut std::vec::IntoIter<Submission>,
+        since_us: i64,
+        clients: &mut Clients,
+        ensemble: Option<&Ensemble>,
+        cx: &mut Context<impl SharedTree>,
+    ) -> Batch {
+        let is_resume = |submission: &Submission| matches!(submission.what, Wanted::Resume { .. });
+        let count = submissions.as_slice().iter().position(is_resume).unwrap_or(submissions.len()).max(1);
+        let service = self.service(cx.settings);
+
+        let mut batch = Batch::for_submissions(&submissions.as_slice()[..count], since_us);
+        batch.times = cx.shared.read_timed(|tree| {
+            for submission in submissions.take(count) {
+                match clients.admit(submission, since_us, service, None, cx) {
+                    Some(Accepted::Write(write)) => {
+                        self.prepare_write(tree, &mut batch, write, &mut clients.engine, ensemble, cx)
+                    }
+                    Some(Accepted::Resume(resume)) => self.resume(resume, clients, cx),
+                    None => {}
+                }
+            }
+        });
+
+        cx.metrics.count_prepared(batch.len(), batch.times);
+        batch
+    }
+
+    /// Prepares a request of this server's client. A standalone server has no `ensemble`.
+    fn prepare_write(
+        &self,
+        tree: &Tree,
+        batch: &mut Batch,
+        Write { session, requester }: Write,
+        engine: &mut Engine,
+        ensemble: Option<&Ensemble>,
+        cx: &Context<impl SharedTree>,
+    ) {
+        let Requester { xid, op, .. } = requester;
+        if engine.before(session, op, &requester.body, cx.settings.field_max) == Before::Upgrade
+            && let Some(timeout_ms) = engine.upgrade(session)
+        {
+            let moved_to = ensemble.and_then(|ensemble| self.early_owner(session, ensemble));
+            engine.sessions.set_owner(session, moved_to.unwrap_or(THIS_SERVER));
+            batch.prepare_own(tree, engine, session, OpCode::CREATE_SESSION, &timeout_ms.to_bytes(), cx);
+        }
+
+        // closeSession is accepted from any connection of the session.
+        let needs_ownership = op != OpCode::CLOSE_SESSION && requester.opens.is_none() && ensemble.is_some();
+        let has_moved = needs_ownership && !engine.sessions.own(session, THIS_SERVER);
+
+        let start = batch.bytes();
+        if op == OpCode::SYNC {
+            let after = if mutant::is(Mutant::SyncAnsweredAtOnce) { Zxid::ZERO } else { engine.zxid() };
+            batch.has_sync = true;
+            batch.push(after, session, Work::Sync(requester, self.leader.next_round()), start);
+        } else if op == OpCode::CLOSE_SESSION && engine.is_local(session) {
+            engine.local_sessions.set_closing(session);
+            batch.push(engine.zxid(), session, Work::LocalClose(requester), start);
+        } else {
+            self.share_synced_voters(op, engine);
+            let request = engine_request(session, xid, op, &requester.body, &requester.identities, cx);
+            let work = match batch.validate(tree, engine, &request, has_moved.then_some(ErrorCode::SESSION_MOVED)) {
+                Prepared::Logged(_) => Work::Txn { record: Bytes::new(), xid, op, requester: Some(requester) },
+                Prepared::Undecodable => Work::Rejected(requester),
+            };
+            batch.push(engine.zxid(), session, work, start);
+        }
+    }
+
+    pub(super) fn prepare_forwarded(
+        &self,
+        link: LinkId,
+        writes: &[(Bytes, Vec<Id>)],
+        engine: &mut Engine,
+        ensemble: &Ensemble,
+        cx: &mut Context<impl SharedTree>,
+    ) -> Batch {
+        cx.metrics.readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, writes.len() as i64);
+
+        let owner = self.owner_of(link, ensemble);
         let requests = || writes.iter().map(|(data, identities)| (ForwardedRequest::decode(data), identities));
-        let mut batch = Batch::new(requests().map(|(request, _)| request.body.len()), self.now.us);
+        let mut batch = Batch::new(requests().map(|(request, _)| request.body.len()), cx.now.us);
         let prepare = |tree: &Tree| {
             for (request @ ForwardedRequest { session, xid, op, body }, identities) in requests() {
-                let error = self.admit_forwarded(&request, owner);
-                self.prepare(tree, &mut batch, &self.request(session, xid, op, body, identities), error);
+                let error = self.admit_forwarded(&request, owner, &mut engine.sessions, ensemble, cx);
+                self.share_synced_voters(op, engine);
+                batch.prepare(tree, engine, &engine_request(session, xid, op, body, identities, cx), error);
             }
         };
-        let mut times = LockTimes::default();
+
         // Only closeSession has a metric, and the clock is not free.
         if requests().any(|(request, _)| request.op == OpCode::CLOSE_SESSION) {
-            times = shared.read_timed(prepare);
+            batch.times = cx.shared.read_timed(prepare);
         } else {
-            shared.read(prepare);
+            cx.shared.read(prepare);
         }
-        self.propose(batch, times);
+        batch
     }
 
     /// Records the owner of the request's session. Returns the error with which the request must be refused, if any.
-    fn admit_forwarded(&mut self, request: &ForwardedRequest<'_>, owner: u64) -> Option<ErrorCode> {
+    fn admit_forwarded(
+        &self,
+        request: &ForwardedRequest<'_>,
+        owner: u64,
+        sessions: &mut SessionTable,
+        ensemble: &Ensemble,
+        cx: &Context<impl SharedTree>,
+    ) -> Option<ErrorCode> {
         let ForwardedRequest { session, op, body, .. } = *request;
         let is_known = match keeper::is_write(op) {
-            true => self.member.has_keeper_writes(),
+            true => cx.settings.prepares_keeper_writes(),
             false => matches!(op.class(), Some(Class::Write | Class::Session)),
         };
-        let sessions = &mut self.member.engine.sessions;
+
         // A Java follower forwards whatever its client sends. That is the client's fault, and it waits for a reply.
         match (op, Reader::unlimited(body).int()) {
             (OpCode::CREATE_SESSION, Ok(timeout_ms)) => {
-                sessions.track(session, timeout_ms, self.now.ms());
-                self.set_first_owner(session, owner);
+                sessions.track(session, timeout_ms, cx.now.ms());
+                sessions.set_owner(session, self.early_owner(session, ensemble).unwrap_or(owner));
                 None
             }
             (OpCode::CREATE_SESSION, Err(_)) => Some(ErrorCode::MARSHALLING_ERROR),
@@ -165,70 +279,48 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    /// Adds the transaction of a request for which no client of this server waits.
-    fn prepare(&mut self, tree: &Tree, batch: &mut Batch, request: &Request<'_>, error: Option<ErrorCode>) {
-        let (Request { session, xid, op, .. }, start) = (*request, batch.bytes());
-        let zxid = match self.validate(tree, batch, request, error) {
-            Prepared::Logged(zxid) => zxid,
-            // Another member learns of the failure by a transaction, or its client would wait for ever.
-            Prepared::Undecodable => {
-                self.member.engine.refuse(request, ErrorCode::MARSHALLING_ERROR, &mut batch.records)
-            }
-        };
-        batch.push(zxid, session, Work::Txn { record: Bytes::new(), xid, op, requester: None }, start);
+    /// The engine validates a reconfig against the members that are synchronized.
+    fn share_synced_voters(&self, op: OpCode, engine: &mut Engine) {
+        if let (OpCode::RECONFIG, Some(configurations)) = (op, &mut engine.configurations) {
+            configurations.synced = self.leader.in_step().collect();
+        }
     }
 
-    /// Validates a request, or refuses it with `error`, and appends the record to those of the batch.
-    fn validate(
+    /// Passes transactions to Zab and to the log. Stops before a reconfig and returns the text of its configuration: the
+    /// caller records that, sets [`Proposals::configuration`] and calls again.
+    pub(super) fn propose(
         &mut self,
-        tree: &Tree,
-        batch: &mut Batch,
-        request: &Request<'_>,
-        error: Option<ErrorCode>,
-    ) -> Prepared {
-        let engine = &mut self.member.engine;
-        if let (OpCode::RECONFIG, Some(configurations)) = (request.op, &mut engine.configurations) {
-            configurations.synced = self.member.role.as_leader().leader.in_step().collect();
-        }
-        batch.session_closes += u32::from(request.op == OpCode::CLOSE_SESSION);
-        match error {
-            Some(error) => Prepared::Logged(engine.refuse(request, error, &mut batch.records)),
-            None => engine.prepare(tree, request, &mut batch.records),
-        }
-    }
+        proposals: &mut Proposals,
+        clients: &mut Clients,
+        out: &mut Vec<zab::Output>,
+        cx: &mut Context<impl SharedTree>,
+    ) -> Option<String> {
+        let followers = self.leader.in_step().count() - 1;
+        out.reserve_exact(proposals.prepared.len() * followers);
 
-    /// Sends a batch to the log and to the followers. `times` are those of its preparation.
-    pub(super) fn propose(&mut self, mut batch: Batch, times: LockTimes) {
-        if self.leave_if_faulty() {
-            return;
-        }
-        self.member.metrics.count_session_closes(batch.session_closes, times);
-        // BOUNDED: the history counts the bytes of records, and a long request that was refused has a short one.
-        if batch.records.capacity() > 2 * batch.records.len() + RECORD_OVERHEAD {
-            batch.records.shrink_to_fit();
-        }
-        let (records, now_ms) = (Bytes::from(batch.records), self.now.ms());
-        let followers = self.member.role.leading().map_or(0, |leading| leading.leader.in_step().count() - 1);
-        let mut out = Vec::with_capacity(batch.prepared.len() * followers);
-        let has_followers = self.member.mode() == Mode::Leading;
-        for (mut pending, range) in batch.prepared {
+        while let Some((mut pending, range)) = proposals.prepared.pop_front() {
+            let zxid = pending.zxid;
             if let Work::Txn { record, .. } = &mut pending.work {
-                *record = records.slice(range);
-                let (zxid, configuration) = (pending.zxid, self.prepared_configuration(pending.zxid));
-                if has_followers {
-                    self.member.metrics.count_proposed(record.len(), now_ms);
+                if proposals.configuration.is_none()
+                    && let Some(next) = prepared_configuration(&clients.engine, zxid)
+                {
+                    proposals.prepared.push_front((pending, range));
+                    return Some(next.to_string());
                 }
-                self.member.role.as_leader().leader.propose(zxid, record.clone(), configuration, now_ms, &mut out);
-                self.emit(Output::Append { zxid, record: record.clone(), since_us: batch.since_us });
+
+                *record = proposals.records.slice(range);
+                if self.mode() == Mode::Leading {
+                    cx.metrics.count_proposed(record.len(), cx.now.ms());
+                }
+                self.leader.propose(zxid, record.clone(), proposals.configuration.take(), cx.now.ms(), out);
+                cx.emit(Output::Append { zxid, record: record.clone(), since_us: proposals.since_us });
             }
-            self.member.pending.push(pending);
+            clients.pending.push(pending);
         }
-        if batch.has_sync {
-            self.member.role.as_leader().leader.confirm_leadership(&mut out);
+
+        if proposals.has_sync {
+            self.leader.confirm_leadership(out);
         }
-        self.perform(out);
-        // Work without a transaction, such as the close of a local session, may complete now if no transaction precedes
-        // it.
-        self.apply_due();
+        None
     }
 }

@@ -1,13 +1,16 @@
 //! What a change of the configuration means for this member. Each change is saved by a barrier job, so it is on disk
 //! before any peer learns of it.
 
-use super::role::{Phase, Role};
-use super::{Configuration, Job, Member, MembershipChange, Output, SharedTree, Step};
+use super::context::Context;
+use super::quorum::Quorum;
+use super::role::{Learning, Phase, Role};
+use super::step::Step;
+use super::{Configuration, Job, Member, MembershipChange, Output, Settings, SharedTree};
 use crate::config::Ensemble;
 use crate::consensus::election;
 use crate::consensus::membership::{Activated, Consequence, Membership, parse};
-use crate::consensus::zab::{self, ServerId};
-use crate::state::engine::Configurations;
+use crate::consensus::zab::ServerId;
+use crate::state::engine::{Configurations, Engine};
 use crate::state::tree::Tree;
 use crate::wire::proto::{Zxid, path};
 
@@ -24,29 +27,46 @@ pub(super) fn put_configuration(membership: &Membership<()>, tree: &mut Tree, wa
     }
 }
 
+pub(super) fn configuration_in(tree: &Tree) -> Option<&[u8]> {
+    tree.get(path::CONFIG).and_then(|node| node.data())
+}
+
+/// On a leader: the configuration that the transaction `zxid` proposes, if it is a reconfig.
+pub(super) fn prepared_configuration(engine: &Engine, zxid: Zxid) -> Option<&Ensemble> {
+    let Configurations { active, last_seen: next, .. } = engine.configurations.as_ref()?;
+    // After a restore that kept the configuration files, an ordinary write can get the active version as its zxid.
+    (next.version == zxid.0 && next.version != active.version).then_some(next)
+}
+
 impl Member {
     /// The active and the proposed configuration; `None` on a standalone server.
     pub fn configuration(&self) -> Option<Configuration> {
-        let membership = &self.quorum.as_ref()?.membership;
-        let proposed = membership.is_pending().then(|| membership.last_seen().clone());
-        Some(Configuration { active: membership.active().clone(), proposed })
-    }
-
-    /// Gives a leader's engine the configurations against which it validates a reconfig.
-    fn share_configurations(&mut self) {
-        let (standalone, multi_address) = (self.settings.standalone_enabled, self.settings.multi_address);
-        let quorum = self.quorum();
-        let (active, last_seen) = (quorum.membership.active().clone(), quorum.membership.last_seen().clone());
-        let synced = [quorum.me].into();
-        self.engine.configurations = Some(Configurations { active, last_seen, synced, standalone, multi_address });
+        self.quorum.as_ref().map(Quorum::configuration)
     }
 }
 
-impl<S: SharedTree> Step<'_, S> {
+impl Quorum {
+    fn configuration(&self) -> Configuration {
+        let proposed = self.membership.is_pending().then(|| self.membership.last_seen().clone());
+        Configuration { active: self.membership.active().clone(), proposed }
+    }
+
+    /// Gives a leader's engine the configurations against which it validates a reconfig.
+    fn share_configurations(&self, engine: &mut Engine, settings: &Settings) {
+        engine.configurations = Some(Configurations {
+            active: self.membership.active().clone(),
+            last_seen: self.membership.last_seen().clone(),
+            synced: [self.me].into(),
+            standalone: settings.standalone_enabled,
+            multi_address: settings.multi_address,
+        });
+    }
+
     /// A leader begins to serve.
-    pub(super) fn allow_reconfiguration(&mut self, epoch: i64) {
-        self.member.share_configurations();
-        let version = self.member.quorum().membership.active().version;
+    pub(super) fn allow_reconfiguration(&self, epoch: i64, engine: &mut Engine, settings: &Settings) {
+        self.share_configurations(engine, settings);
+
+        let version = self.membership.active().version;
         if version >> 32 > epoch {
             tracing::warn!(
                 version = format_args!("{version:x}"),
@@ -58,56 +78,71 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
-    /// On a leader: the configuration that the transaction `zxid` proposes, if it is a reconfig.
-    pub(super) fn prepared_configuration(&mut self, zxid: Zxid) -> Option<zab::Membership> {
-        let Configurations { active, last_seen: next, .. } = self.member.engine.configurations.as_ref()?;
-        // After a restore that kept the configuration files, an ordinary write can get the active version as its zxid.
-        if next.version != zxid.0 || next.version == active.version {
-            return None;
-        }
-        // Parsed from its text, so that the leader holds exactly what its learners will.
-        self.configuration_proposed(next.to_string().as_bytes());
-        Some(self.member.quorum().membership.proposed())
-    }
+    /// The node shows a configuration that came with an epoch, a NEWLEADER packet or a vote, not only with a transaction.
+    fn show_active_configuration(&self, engine: &mut Engine, cx: &Context<impl SharedTree>) {
+        let active = self.membership.active();
+        cx.shared.write(|tree| {
+            if tree.get(path::CONFIG).is_some_and(|node| node.stat.mzxid < active.version) {
+                tree.set_config(&active.to_string(), active.version, cx.now.wall_ms);
+            }
+        });
 
-    pub(super) fn configuration_proposed(&mut self, text: &[u8]) {
-        match parse(text) {
-            _ if !self.member.engine.rules().reconfig => {}
-            Ok(next) => self.propose_configuration(next),
-            Err(flaw) => tracing::error!(%flaw, "cannot parse the proposed configuration; ignoring it"),
+        if engine.configurations.is_some() {
+            self.share_configurations(engine, cx.settings);
         }
-        let (Role::Learning(learning), Some(quorum)) = (&self.member.role, &mut self.member.quorum) else { return };
-        if learning.learner.observes() && !quorum.membership.observes() {
-            quorum.successor = Some(learning.dial.leader);
+    }
+}
+
+impl Learning {
+    /// Ends the role if a proposed configuration gives this server another one.
+    fn review_membership(&self, quorum: &mut Quorum, cx: &mut Context<impl SharedTree>) {
+        if self.learner.observes() && !quorum.membership.observes() {
+            quorum.successor = Some(self.dial.leader);
+
             let is_listed = quorum.membership.last_seen().members.contains_key(&quorum.me);
-            self.end_role(match is_listed {
+            cx.end_role(match is_listed {
                 true => "a reconfiguration makes this observer a voter; reconnecting as a follower",
                 false => "a reconfiguration removes this server",
             });
-        } else if quorum.membership.votes() && learning.epochs.accepted > learning.learner.epoch() {
+        } else if quorum.membership.votes() && self.epochs.accepted > self.learner.epoch() {
             // As a voter it must acknowledge nothing in this epoch. When it reconnects, the leader begins a later one.
-            self.end_role("a reconfiguration makes this server a voter, and it has accepted a later epoch");
+            cx.end_role("a reconfiguration makes this server a voter, and it has accepted a later epoch");
+        }
+    }
+}
+
+impl<S: SharedTree> Step<'_, S> {
+    pub(super) fn configuration_proposed(&mut self, text: &[u8]) {
+        match parse(text) {
+            _ if !self.clients.engine.rules().reconfig => {}
+            Ok(next) => self.propose_configuration(next),
+            Err(flaw) => tracing::error!(%flaw, "cannot parse the proposed configuration; ignoring it"),
+        }
+
+        if let (Role::Learning(learning), Some(quorum)) = (&self.role, &mut self.quorum) {
+            learning.review_membership(quorum, &mut self.cx);
         }
     }
 
     pub(super) fn propose_configuration(&mut self, next: Ensemble) {
-        let membership = &mut self.member.quorum().membership;
+        let Some(Quorum { membership, .. }) = self.quorum else { return };
         let before = membership.last_seen().version;
-        if membership.note_proposed(&next) {
-            let has_changed = membership.last_seen().version != before;
-            self.emit(Output::Job(Job::SaveMembership(Box::new(MembershipChange::Propose(next)))));
-            if has_changed {
-                self.announce_configuration();
-            }
+        if !membership.note_proposed(&next) {
+            return;
+        }
+
+        self.cx.emit(Output::Job(Job::SaveMembership(Box::new(MembershipChange::Propose(next)))));
+        if membership.last_seen().version != before {
+            self.announce_configuration();
         }
     }
 
     /// Before an election: withdraws a proposed configuration that the log does not hold.
     pub(super) fn forget_lost_configuration(&mut self) {
-        let last = self.member.role.history().last();
-        let membership = &self.member.quorum().membership;
-        let in_tree = |tree: &Tree| membership.after_loss(last.0, tree.get(path::CONFIG).and_then(|node| node.data()));
-        if let Some(next) = self.shared.read(in_tree) {
+        let Some(Quorum { membership, .. }) = self.quorum else { return };
+        let last = self.role.history().last();
+
+        if let Some(next) = self.cx.shared.read(|tree| membership.after_loss(last.0, configuration_in(tree))) {
             self.propose_configuration(next);
         }
     }
@@ -115,55 +150,52 @@ impl<S: SharedTree> Step<'_, S> {
     /// A committed configuration may end the role. The next one begins without an election if the leader has
     /// `designated` its successor.
     pub(super) fn configuration_committed(&mut self, text: &[u8], designated: Option<ServerId>) {
+        let Some(Quorum { me, .. }) = *self.quorum else { return };
         let next = match parse(text) {
             Ok(next) => next,
             Err(flaw) => {
-                return tracing::error!(%flaw, "cannot parse the committed configuration; this server keeps its previous one");
+                tracing::error!(%flaw, "cannot parse the committed configuration; this server keeps its previous one");
+                return;
             }
         };
-        let me = self.member.quorum().me;
-        let leader = self.member.role.leader(me).expect("only a leader commits");
+
+        let leader = self.role.leader(me).expect("only a leader commits");
         match self.activate_configuration(next, leader).consequence(leader == me, leader, designated) {
             Consequence::Nothing => return,
-            Consequence::EndsBehindLearners => {
-                self.hold_clients();
-                self.member.role.as_leader().phase = Phase::HandingOver;
-                self.publish_status();
-            }
-            Consequence::Ends => self.end_role("a reconfiguration changed this server's role or its leader"),
+            Consequence::EndsBehindLearners => self.hand_over(Phase::HandingOver),
+            Consequence::Ends => self.cx.end_role("a reconfiguration changed this server's role or its leader"),
         }
-        self.member.quorum().successor = designated;
+
+        if let Some(quorum) = self.quorum {
+            quorum.successor = designated;
+        }
     }
 
     pub(super) fn activate_configuration(&mut self, next: Ensemble, leader: ServerId) -> Activated {
-        let activated = self.member.quorum().membership.note_activated(&next, leader);
+        let Some(quorum) = self.quorum else { return Activated::NOTHING };
+        let activated = quorum.membership.note_activated(&next, leader);
         if let Some(activated) = &activated {
             tracing::info!(
                 version = format_args!("{:x}", next.version),
                 members_changed = activated.differs,
                 "new configuration is active"
             );
-            self.emit(Output::Job(Job::SaveMembership(Box::new(MembershipChange::Activate(next)))));
+            self.cx.emit(Output::Job(Job::SaveMembership(Box::new(MembershipChange::Activate(next)))));
             self.announce_configuration();
         }
-        // The node shows a configuration that came with an epoch, a NEWLEADER packet or a vote, not only with a transaction.
-        let (active, wall_ms) = (self.member.quorum().membership.active(), self.now.wall_ms);
-        self.shared.write(|tree| {
-            if tree.get(path::CONFIG).is_some_and(|node| node.stat.mzxid < active.version) {
-                tree.set_config(&active.to_string(), active.version, wall_ms);
-            }
-        });
-        if self.member.engine.configurations.is_some() {
-            self.member.share_configurations();
+
+        if let Some(quorum) = self.quorum {
+            quorum.show_active_configuration(&mut self.clients.engine, &self.cx);
         }
         self.publish_status();
         activated.unwrap_or(Activated::NOTHING)
     }
 
     fn announce_configuration(&mut self) {
-        let configuration = self.member.configuration().expect("only an ensemble is reconfigured");
-        self.emit(Output::Configuration(Box::new(configuration)));
-        let voters = voters(&self.member.quorum().membership);
-        self.restart_election(voters);
+        let Some(quorum) = self.quorum else { return };
+        self.cx.emit(Output::Configuration(Box::new(quorum.configuration())));
+
+        let voters = voters(&quorum.membership);
+        self.restart_election(Some(voters));
     }
 }

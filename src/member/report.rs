@@ -18,13 +18,12 @@ impl Member {
 
     /// The requests of this server's clients that wait for a reply.
     pub fn outstanding(&self) -> usize {
-        let waiting = self.role.leading().map_or(0, |leading| leading.admission.own_count());
-        waiting + self.pending.requesters() + self.role.learning().map_or(0, |learning| learning.forwarding.len())
+        self.role.outstanding(&self.clients.pending)
     }
 
     /// Whether the tree is the snapshot of an incomplete SNAP sync.
     pub fn is_partial(&self) -> bool {
-        self.is_partial
+        self.replica.is_partial
     }
 
     /// The leader that the last election found, while this server leads, follows or dials it.
@@ -34,7 +33,7 @@ impl Member {
 
     /// The server that this one last learned from, or -1.
     pub fn learner_master(&self) -> ServerId {
-        self.quorum.as_ref().map_or(-1, |quorum| quorum.learner_master)
+        self.quorum.as_ref().map_or(-1, |quorum| quorum.dialler.learner_master())
     }
 
     /// How many servers learn from this one.
@@ -68,17 +67,17 @@ impl Member {
 
     /// The last, smallest and largest proposal of this leader, in bytes.
     pub fn proposal_sizes(&self) -> Option<[i64; 3]> {
-        (self.mode() == Mode::Leading).then(|| self.metrics.proposals.shown())
+        (self.role.mode() == Mode::Leading).then(|| self.metrics.proposals.shown())
     }
 
     /// The sampled digests, oldest first.
     pub fn digests(&self) -> Vec<(Zxid, i64)> {
-        self.digests.samples.iter().copied().collect()
+        self.replica.digests.samples.iter().copied().collect()
     }
 
     /// The engine, through which a driver reads the session tables.
     pub fn engine(&self) -> &Engine {
-        &self.engine
+        &self.clients.engine
     }
 
     /// The member's metrics, in which the driver counts rare events.
@@ -92,13 +91,19 @@ impl Member {
         self.metrics.readings.record_shared(metrics::PROPOSAL_PROCESS_TIME, ms(took_us - preparing_us), requests);
     }
 
+    /// The first packet that Zab has rejected since the last call. Correct servers send none that violates the protocol.
+    #[cfg(any(test, feature = "simulation"))]
+    pub fn take_rejection(&mut self) -> Option<(LinkId, crate::consensus::zab::Rejection)> {
+        self.metrics.rejection.take()
+    }
+
     /// `srst`.
     pub fn reset_readings(&mut self) {
         self.metrics.readings.reset();
         self.metrics.proposals = Default::default();
         if self.settings.provider != Provider::Prometheus {
             self.metrics.leader = LeaderCounts::default();
-            self.engine.reset_counts();
+            self.clients.engine.reset_counts();
         }
     }
 
@@ -106,10 +111,10 @@ impl Member {
     pub fn readings_into(&mut self, now: Now, tree_zxid: Zxid, readings: &mut Readings) {
         self.metrics.readings.turn(now.ms());
         readings.merge(&self.metrics.readings);
-        self.engine.count_into(readings);
-        self.memory.readings_into(readings);
-        if self.mode().serves() {
-            readings.set(metrics::CONNECTION_DROP_PROBABILITY, self.throttle.drop_chance());
+        self.clients.engine.count_into(readings);
+        self.replica.memory.readings_into(readings);
+        if self.role.mode().serves() {
+            readings.set(metrics::CONNECTION_DROP_PROBABILITY, self.clients.intake.throttle.drop_chance());
         }
         if let Some(quorum) = &self.quorum {
             let active = self.guard().map(Guard::label);
@@ -119,13 +124,13 @@ impl Member {
             readings.set_own(
                 metrics::HELD_CONNECTIONS,
                 "",
-                self.hold.as_ref().map_or(0, HeldClients::connections) as f64,
+                self.clients.hold.as_ref().map_or(0, HeldClients::connections) as f64,
             );
-            readings.set_own(metrics::TREE_COMPARISONS_TOTAL, "", self.digests.comparisons as f64);
+            readings.set_own(metrics::TREE_COMPARISONS_TOTAL, "", self.replica.digests.comparisons as f64);
             readings.set_own(metrics::REPAIRS_TOTAL, "", f64::from(quorum.arbiter.repairs()));
         }
-        readings.set_own(metrics::QUEUE_LENGTH, "commit", self.pending.len() as f64);
-        let last = self.role.leading().map_or(tree_zxid.max(self.status.epoch_start), |_| self.engine.zxid());
+        readings.set_own(metrics::QUEUE_LENGTH, "commit", self.clients.pending.len() as f64);
+        let last = self.role.leading().map_or(tree_zxid.max(self.status.epoch_start), |_| self.clients.engine.zxid());
         readings.set_own(metrics::ZXIDS_LEFT, "", f64::from(u32::MAX - last.0 as u32));
         if let (Some(leading), Some([last, min, max])) = (self.role.leading(), self.proposal_sizes()) {
             readings.set(metrics::LAST_PROPOSAL_SIZE, last);

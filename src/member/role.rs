@@ -7,17 +7,21 @@
 
 use super::admission::{Admission, Window};
 use super::claims::{Claims, Rounds};
+use super::clients::{Clients, Service};
 use super::containers::ContainerManager;
+use super::context::Context;
 use super::dial::Dial;
 use super::forward::Forwarding;
 use super::heartbeat::LeaderNews;
 use super::memory::Rebuild;
+use super::pending::PendingQueue;
 use super::session_expiry::SessionExpiry;
 use super::sessions::LearnerSessions;
 use super::sync::LearnerLinks;
-use super::{Mode, Now, Settings, earliest};
+use super::{Mode, Now, Settings, SharedTree, earliest};
 use crate::consensus::zab::{History, Leader, Learner, LinkId, ServerId};
 use crate::disk::Epochs;
+use crate::reactor::CloseReason;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use std::collections::{BTreeMap, VecDeque};
@@ -96,6 +100,7 @@ pub(super) struct Leading {
     pub claims: Claims,
     pub rounds: Rounds,
     pub admission: Admission,
+    is_standalone: bool,
 }
 
 impl Leading {
@@ -111,12 +116,33 @@ impl Leading {
             claims,
             rounds: Rounds::new(now.ms()),
             admission: Admission::new(Window::new(settings.health)),
+            is_standalone: false,
         })
     }
 
     pub fn standalone(tree: &Tree, settings: &Settings, now: Now) -> Box<Leading> {
         let phase = Phase::Serving(Cleanup::new(tree, settings, now));
-        Leading::new(Leader::alone(0, tree.zxid()), phase, 0, settings, now)
+        let mut leading = Leading::new(Leader::alone(0, tree.zxid()), phase, 0, settings, now);
+        leading.is_standalone = true;
+        leading
+    }
+
+    pub fn mode(&self) -> Mode {
+        match self.phase {
+            Phase::Establishing | Phase::HandingOver | Phase::Yielding { .. } => Mode::Syncing,
+            _ if self.is_standalone => Mode::Standalone,
+            Phase::Serving(_) | Phase::Draining { .. } => Mode::Leading,
+        }
+    }
+
+    pub fn service(&self, settings: &Settings) -> Service {
+        Service { needs_lease: !self.is_standalone, has_keeper_writes: settings.prepares_keeper_writes() }
+    }
+
+    /// `None` unless this leader accepts writes.
+    pub fn cleanup(&mut self) -> Option<&mut Cleanup> {
+        let Phase::Serving(cleanup) = &mut self.phase else { return None };
+        (!self.admission.window.awaits_quorum()).then_some(cleanup)
     }
 }
 
@@ -181,6 +207,37 @@ pub(super) struct Learning {
     pub unlogged_bytes: usize,
 }
 
+impl Learning {
+    pub fn new(learner: Learner, link: LinkId, dial: Dial, epochs: Epochs, now: Now) -> Box<Learning> {
+        Box::new(Learning {
+            learner,
+            link,
+            dial,
+            epochs,
+            stage: Stage::Greeting,
+            sessions: Default::default(),
+            forwarding: Default::default(),
+            contact_ms: now.ms(),
+            connected_ms: now.ms(),
+            has_extension: false,
+            has_keeper_writes: false,
+            news: Default::default(),
+            drain_until_ms: 0,
+            learners: Default::default(),
+            unlogged: VecDeque::new(),
+            unlogged_bytes: 0,
+        })
+    }
+
+    pub fn serves(&self) -> bool {
+        self.stage == Stage::Serving
+    }
+
+    pub fn service(&self) -> Service {
+        Service { needs_lease: true, has_keeper_writes: self.has_keeper_writes }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     /// No packet has arrived yet.
@@ -217,10 +274,7 @@ impl Role {
 
     pub fn mode(&self) -> Mode {
         match self {
-            Role::Leading(leading) => match leading.phase {
-                Phase::Serving(_) | Phase::Draining { .. } => Mode::Leading,
-                Phase::Establishing | Phase::HandingOver | Phase::Yielding { .. } => Mode::Syncing,
-            },
+            Role::Leading(leading) => leading.mode(),
             Role::Learning(learning) if learning.stage != Stage::Serving => Mode::Syncing,
             Role::Learning(learning) if learning.learner.observes() => Mode::Observing,
             Role::Learning(_) => Mode::Following,
@@ -254,23 +308,34 @@ impl Role {
         if let Role::Learning(learning) = self { Some(learning) } else { None }
     }
 
-    /// For code that only a leader reaches.
-    pub fn as_leader(&mut self) -> &mut Leading {
-        let Role::Leading(leading) = self else { unreachable!("this server does not lead") };
-        leading
+    /// The last transaction that is known to be committed.
+    pub fn committed(&self) -> Zxid {
+        self.learning().map_or(self.history().decided(), |learning| learning.learner.committed())
     }
 
-    /// For code that only a follower or an observer reaches.
-    pub fn as_learner(&mut self) -> &mut Learning {
-        let Role::Learning(learning) = self else { unreachable!("this server has no leader") };
-        learning
+    /// The requests of this server's clients that wait for a reply.
+    pub fn outstanding(&self, pending: &PendingQueue) -> usize {
+        let waiting = self.leading().map_or(0, |leading| leading.admission.own_count());
+        let forwarded = self.learning().map_or(0, |learning| learning.forwarding.len());
+        waiting + forwarded + pending.requesters()
     }
 
-    /// `None` unless this server is a leader that accepts writes.
-    pub fn cleanup(&mut self) -> Option<&mut Cleanup> {
-        let Role::Leading(leading) = self else { return None };
-        let Phase::Serving(cleanup) = &mut leading.phase else { return None };
-        (!leading.admission.window.awaits_quorum()).then_some(cleanup)
+    pub fn wants_packets(&self, settings: &Settings) -> bool {
+        let is_behind = self.learning().is_some_and(|learning| learning.unlogged_bytes > settings.unlogged_bytes_max);
+        !self.has_file_job() && !is_behind
+    }
+
+    /// Disconnects all clients, and drops their requests that wait for admission.
+    pub fn disconnect_clients(
+        &mut self,
+        clients: &mut Clients,
+        reason: CloseReason,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        if let Role::Leading(leading) = self {
+            leading.admission.take_own();
+        }
+        clients.disconnect_all(reason, cx);
     }
 
     pub fn learners(&mut self) -> Option<&mut LearnerLinks> {

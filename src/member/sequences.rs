@@ -1,6 +1,7 @@
 //! Warns of sequence counters that are near their end. It reads only the tree, so it works in every role and under a Java leader.
 
-use super::{SharedTree, Step};
+use super::SharedTree;
+use super::context::Context;
 use crate::state::tree::Tree;
 use std::collections::BTreeMap;
 
@@ -10,15 +11,19 @@ const REPEAT_MS: i64 = 3_600_000;
 const PARENTS_MAX: usize = 32;
 
 /// For each parent: the numbers left at its last warning, and the time of that.
-pub(super) type Warned = BTreeMap<String, (i32, i64)>;
+#[derive(Default)]
+pub(super) struct SequenceWarnings(BTreeMap<String, (i32, i64)>);
 
-impl<S: SharedTree> Step<'_, S> {
-    pub(super) fn warn_of_ending_sequences(&mut self) {
-        let (now_ms, warned) = (self.now.ms(), std::mem::take(&mut self.member.warned_sequences));
-        for (left, parent) in self.shared.read(Tree::ending_sequences).into_iter().take(PARENTS_MAX) {
+impl SequenceWarnings {
+    pub fn review(&mut self, cx: &Context<impl SharedTree>) {
+        let now_ms = cx.now.ms();
+        let warned = std::mem::take(&mut self.0);
+
+        for (left, parent) in cx.shared.read(Tree::ending_sequences).into_iter().take(PARENTS_MAX) {
             let is_recent =
                 |&(then, at_ms): &(i32, i64)| (left == then || left > then / 2) && now_ms - at_ms < REPEAT_MS;
             let recent = warned.get(&parent).copied().filter(is_recent);
+
             if recent.is_none() {
                 let state = if left == 0 { "is exhausted" } else { "is near its end" };
                 tracing::warn!(
@@ -27,7 +32,7 @@ impl<S: SharedTree> Step<'_, S> {
                     "the sequence counter {state}; delete the parent and create it again, or use another parent"
                 );
             }
-            self.member.warned_sequences.insert(parent, recent.unwrap_or((left, now_ms)));
+            self.0.insert(parent, recent.unwrap_or((left, now_ms)));
         }
     }
 }

@@ -5,14 +5,16 @@ mod log;
 mod succession;
 mod sweep;
 
+pub(super) use log::log_expiry_by_leader;
 pub(super) use succession::Succession;
 pub(super) use sweep::{LocalExpiry, SessionExpiry};
 
+use super::SharedTree;
+use super::clients::Clients;
+use super::context::Context;
 use super::propose::Batch;
-use super::role::{Leading, Phase, Role};
-use super::{SharedTree, Step};
+use super::role::{Cleanup, Leading, Phase, Role};
 use crate::consensus::extension::{Extension, Field, SESSIONS_MAX};
-use crate::consensus::zab::LEADER;
 use crate::reactor::CloseReason;
 use crate::telemetry::metrics;
 use crate::wire::proto::OpCode;
@@ -21,127 +23,128 @@ use crate::wire::proto::session::SessionId;
 /// The bytes of records after which no more sessions are closed in one step.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-impl<S: SharedTree> Step<'_, S> {
-    pub(super) fn schedule_session_tick(&mut self) {
-        let tick_ms = self.member.settings.times.tick_ms;
-        self.member.next_tick_ms = Some((self.now.ms() / tick_ms + 1) * tick_ms);
-    }
+impl Clients {
+    pub(super) fn session_tick(&mut self, role: &mut Role, cx: &mut Context<impl SharedTree>) {
+        if role.mode().serves() {
+            self.local_expiry.tick(cx.now);
+        }
 
-    pub(super) fn session_tick(&mut self) {
-        let (now, mode) = (self.now, self.member.mode());
-        self.schedule_session_tick();
-        self.warn_of_ending_sequences();
-        // Scrapes may be rare, and a late rotation of the quantiles would forget new samples with the old ones.
-        self.member.metrics.readings.turn(now.ms());
-        if now.read_until_ms < now.ms() && mode.forwards() {
+        match role {
             // The leader's pings are not being read, so this member reports its sessions without one.
-            self.report_sessions(self.member.role.history().last());
-        }
-        if mode.serves() {
-            self.member.local_expiry.tick(now);
-        }
-        // After a pause the pass begins too, and then waits for a quorum.
-        if let Role::Leading(leading) = &mut self.member.role
-            && let Phase::Serving(cleanup) = &mut leading.phase
-        {
-            cleanup.sessions.tick(now);
+            Role::Learning(learning) if learning.serves() && cx.now.read_until_ms < cx.now.ms() => {
+                learning.report_sessions(&mut self.engine.sessions, cx);
+            }
+            // After a pause the pass begins too, and then waits for a quorum.
+            Role::Leading(leading) => {
+                if let Phase::Serving(cleanup) = &mut leading.phase {
+                    cleanup.sessions.tick(cx.now);
+                }
+            }
+            _ => {}
         }
     }
 
     /// Local sessions own nothing, so they end without a transaction.
-    pub(super) fn expire_local_sessions(&mut self) {
-        let (table, batch_max) = (&mut self.member.engine.local_sessions, self.member.settings.expiry_batch_max);
-        for session in self.member.local_expiry.advance(table, batch_max, self.now) {
-            self.member.log_expiry(session);
-            if let Some(connection) = self.member.engine.local_sessions.remove(session) {
-                self.disconnect(connection, CloseReason::SessionExpired);
+    pub(super) fn expire_local_sessions(&mut self, cx: &mut Context<impl SharedTree>) {
+        let batch_max = cx.settings.expiry_batch_max;
+        for session in self.local_expiry.advance(&mut self.engine.local_sessions, batch_max, cx.now) {
+            log::log_expiry(&mut self.engine, session);
+            if let Some(connection) = self.engine.local_sessions.remove(session) {
+                cx.disconnect(connection, CloseReason::SessionExpired);
             }
-        }
-    }
-
-    pub(super) fn expire_sessions(&mut self) {
-        let (committed, member) = (self.member.role.history().decided(), &mut *self.member);
-        let Some(cleanup) = member.role.cleanup().filter(|_| member.ending.is_none()) else { return };
-        let (table, batch_max) = (&mut member.engine.sessions, member.settings.expiry_batch_max);
-        if cleanup.sessions.begin_batch(committed, table, batch_max, self.now) {
-            self.close_expired_sessions();
         }
     }
 
     /// A leader steps down. Silence counts up to the last time at which it had a quorum.
-    pub(super) fn record_silences(&mut self) {
-        let member = &mut *self.member;
-        let Some(leading) = member.role.leading().filter(|_| member.is_in_epoch()) else { return };
-
+    pub(super) fn record_silences(&mut self, leading: &Leading, cx: &Context<impl SharedTree>) {
+        let epoch = cx.status.epoch();
         let confirmed_ms = leading.rounds.confirmed_ms();
-        let mut silences = Vec::from_iter(member.engine.sessions.unused(confirmed_ms).map(|(id, touched_ms)| {
-            let renewed_ms =
-                leading.claims.renewed_ms(id).max(member.succession.renewed_ms(id, member.epoch(), self.now.ms()));
+        let mut silences = Vec::from_iter(self.engine.sessions.unused(confirmed_ms).map(|(id, touched_ms)| {
+            let renewed_ms = leading.claims.renewed_ms(id).max(self.succession.renewed_ms(id, epoch, cx.now.ms()));
             (id, confirmed_ms - touched_ms.max(renewed_ms.unwrap_or(i64::MIN)))
         }));
-        // This leaves out the sessions that learners keep alive.
-        silences.retain(|(_, silence_ms)| *silence_ms > member.settings.health.heartbeat_ms);
-        silences.sort_unstable();
 
-        member.succession.set_legacy(member.epoch(), silences);
+        // This leaves out the sessions that learners keep alive.
+        silences.retain(|(_, silence_ms)| *silence_ms > cx.settings.health.heartbeat_ms);
+        silences.sort_unstable();
+        self.succession.set_legacy(epoch, silences);
     }
 
     /// This member begins to serve. If it led the last epoch, the new leader gets its record.
-    pub(super) fn pass_on_silences(&mut self) {
-        let silences = self.member.succession.take_legacy(self.member.epoch());
-        let epoch = self.member.epoch() - 1;
+    pub(super) fn pass_on_silences(&mut self, role: &Role, cx: &mut Context<impl SharedTree>) {
+        let silences = self.succession.take_legacy(cx.status.epoch());
+        let epoch = cx.status.epoch() - 1;
 
         for sessions in silences.chunks(SESSIONS_MAX / 2) {
-            match self.member.role.learning().map(|learning| learning.has_extension) {
-                None => self.inherit_silences(epoch, sessions),
-                Some(true) => {
-                    self.send(LEADER, Extension(vec![Field::Silences { epoch, sessions: sessions.into() }]).packet())
+            match role {
+                Role::Leading(_) => self.inherit_silences(epoch, sessions, cx),
+                Role::Learning(learning) if learning.has_extension => {
+                    let field = Field::Silences { epoch, sessions: sessions.into() };
+                    cx.send(learning.link, Extension(vec![field]).packet());
                 }
-                Some(false) => {}
+                _ => {}
             }
         }
     }
 
-    pub(super) fn inherit_silences(&mut self, epoch: i64, silences: &[(SessionId, i64)]) {
-        let member = &mut *self.member;
-        if epoch == member.epoch() - 1 {
-            let since_ms = member.status.serving_since_ms;
-            member.succession.inherit(epoch, silences, &mut member.engine.sessions, since_ms, self.now.ms());
+    pub(super) fn inherit_silences(
+        &mut self,
+        epoch: i64,
+        silences: &[(SessionId, i64)],
+        cx: &Context<impl SharedTree>,
+    ) {
+        if epoch == cx.status.epoch() - 1 {
+            let since_ms = cx.status.serving_since_ms;
+            self.succession.inherit(epoch, silences, &mut self.engine.sessions, since_ms, cx.now.ms());
         }
     }
+}
 
+impl Leading {
+    /// Prepares the next batch of closes, if one is due.
+    ///
     /// Marking a session as closing and proposing its close are one step. So a client that is told that its session
     /// has expired finds the deletion of its nodes pending, and a session of a later batch may still be resumed.
-    fn close_expired_sessions(&mut self) {
-        let (shared, batch_max) = (self.shared, self.member.settings.expiry_batch_max);
+    pub(super) fn expire_sessions(
+        &mut self,
+        clients: &mut Clients,
+        cx: &mut Context<impl SharedTree>,
+    ) -> Option<Batch> {
+        let Phase::Serving(Cleanup { sessions: expiry, .. }) = &mut self.phase else { return None };
+        if self.admission.window.awaits_quorum() || cx.ending.is_some() {
+            return None;
+        }
+
+        let Clients { engine, succession, .. } = clients;
+        let batch_max = cx.settings.expiry_batch_max;
+        if !expiry.begin_batch(self.leader.history().decided(), &mut engine.sessions, batch_max, cx.now) {
+            return None;
+        }
+
         let is_full = |batch: &Batch| batch.len() >= batch_max || batch.bytes() >= BATCH_BYTES_MAX;
-        let (mut batch, mut expired) = (Batch::new(std::iter::empty(), self.now.us), Vec::new());
-        let now_ms = self.now.ms();
-        let epoch = self.member.epoch();
-        let times = shared.read_timed(|tree| {
+        let renewed_ms = |id| self.claims.renewed_ms(id).max(succession.renewed_ms(id, cx.status.epoch(), cx.now.ms()));
+        let mut batch = Batch::new(std::iter::empty(), cx.now.us);
+        let mut expired = Vec::new();
+
+        batch.times = cx.shared.read_timed(|tree| {
             while !is_full(&batch)
-                && let Leading { phase: Phase::Serving(cleanup), claims, .. } = self.member.role.as_leader()
-                && let renewed_ms =
-                    (|id| claims.renewed_ms(id).max(self.member.succession.renewed_ms(id, epoch, now_ms)))
-                && let Some((session, has_timed_out)) =
-                    cleanup.sessions.next(&mut self.member.engine.sessions, renewed_ms)
+                && let Some((session, has_timed_out)) = expiry.next(&mut engine.sessions, renewed_ms)
             {
                 expired.extend(has_timed_out.then_some(session));
-                self.prepare_own(tree, &mut batch, session, OpCode::CLOSE_SESSION, &[]);
+                batch.prepare_own(tree, engine, session, OpCode::CLOSE_SESSION, &[], cx);
             }
         });
-        let cleanup = self.member.role.cleanup().expect("the leader serves");
-        cleanup.sessions.end_batch(self.member.engine.zxid(), is_full(&batch));
-        for session in &expired {
-            self.member.log_expiry(*session);
+        expiry.end_batch(engine.zxid(), is_full(&batch));
+        if batch.len() == 0 {
+            return None;
         }
-        if batch.len() > 0 {
-            let readings = &mut self.member.metrics.readings;
-            readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, batch.len() as i64);
-            readings.add(metrics::STALE_SESSIONS_EXPIRED, expired.len() as i64);
-            // In Apache ZooKeeper they pass the request throttle.
-            readings.record_many(metrics::REQUEST_THROTTLE_QUEUE_TIME_MS, 0, expired.len() as u32);
-            self.propose(batch, times);
-        }
+
+        expired.iter().for_each(|session| log::log_expiry(engine, *session));
+        let readings = &mut cx.metrics.readings;
+        readings.add(metrics::PREP_PROCESSOR_REQUEST_QUEUED, batch.len() as i64);
+        readings.add(metrics::STALE_SESSIONS_EXPIRED, expired.len() as i64);
+        // In Apache ZooKeeper they pass the request throttle.
+        readings.record_many(metrics::REQUEST_THROTTLE_QUEUE_TIME_MS, 0, expired.len() as u32);
+        Some(batch)
     }
 }

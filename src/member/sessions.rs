@@ -7,36 +7,49 @@ mod learner;
 mod moves;
 
 pub(super) use learner::{LearnerSessions, Revalidator};
-pub(super) use moves::{member_of, moved_session};
+pub(super) use moves::{announce_move, member_of, moved_session};
 
+use super::clients::{Clients, Service};
+use super::context::Context;
+use super::forward::Forwarding;
 use super::pending::{Pending, Work};
 use super::propose::THIS_SERVER;
-use super::role::Role;
-use super::{Now, SharedTree, Step};
-use crate::consensus::zab::{Client, LEADER, LinkId, Packet, kind};
+use super::role::{Leading, Learning};
+use super::{Now, SharedTree};
+use crate::config::Ensemble;
+use crate::consensus::zab::{self, Client, LinkId, Packet, kind};
 use crate::mutant::{self, Mutant};
 use crate::reactor::{CloseReason, Item};
-use crate::state::engine::{ConnectionKey, Engine, Rules, SessionTable, Standing};
-use crate::state::tree::Tree;
+use crate::state::engine::{ConnectionKey, Engine, SessionTable, Standing};
 use crate::telemetry::metrics;
 use crate::wire::jute::{Encode, Reader};
 use crate::wire::proto::session::{self, SessionId};
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
-use hashbrown::HashSet;
 
-/// An engine in which every session of the tree has its full timeout.
-pub(super) fn new_engine(rules: Rules, tree: &Tree, settings: &super::Settings, now: Now) -> Engine {
-    // As in Apache ZooKeeper, the session ids of a standalone server carry server id 1.
-    let server = rules.member.map_or(1, |member| member.me);
-    let mut sessions = SessionTable::new(settings.times.tick_ms, session::first_id(server, now.wall_ms as u64));
-    for (id, timeout_ms) in tree.sessions() {
-        sessions.track(*id, *timeout_ms, now.ms());
+/// A client reconnects to its session.
+#[derive(Clone, Copy)]
+pub(super) struct Resume {
+    pub connection: ConnectionKey,
+    pub session: SessionId,
+    pub timeout_ms: i32,
+}
+
+impl Resume {
+    fn client(self) -> Client {
+        (self.connection.reactor, self.connection.number)
     }
-    let mut engine = Engine::new(rules, sessions, tree);
-    engine.has_key_scheme = settings.has_key_scheme;
-    engine.refuses_sequence_overflow = settings.refuses_sequence_overflow;
-    engine
+}
+
+/// Decodes the data of a learner's REVALIDATE packet, or one entry of its PING reply.
+pub(super) fn session_and_timeout(data: &[u8]) -> Option<(SessionId, i32)> {
+    let mut reader = Reader::unlimited(data);
+    Some((reader.long().ok()?, reader.int().ok()?))
+}
+
+/// The sessions in a learner's PING reply, with their timeouts.
+pub(super) fn touches(data: &[u8]) -> impl Iterator<Item = (SessionId, i32)> {
+    data.chunks_exact(12).filter_map(session_and_timeout)
 }
 
 /// The answer to a REVALIDATE packet. Apache ZooKeeper ignores its zxid.
@@ -46,210 +59,261 @@ pub(super) fn revalidation_answer(session: SessionId, is_valid: bool, last: Zxid
     Packet::with(kind::REVALIDATE, last, data).encode()
 }
 
-impl<S: SharedTree> Step<'_, S> {
-    /// Rebuilds the engine from the tree. Local sessions end, unless their clients are held.
-    pub(super) fn reset_sessions(&mut self) {
-        let member = &mut *self.member;
-        member.engine.count_into(&mut member.metrics.readings);
-        let rules = member.engine.rules().clone();
-        let engine = self.shared.read(|tree| new_engine(rules, tree, &member.settings, self.now));
-        let old = std::mem::replace(&mut member.engine, engine);
-        member.engine.sessions.copy_client_records(&old.sessions, THIS_SERVER);
-        if member.hold.is_some() {
-            let Engine { sessions, local_sessions, .. } = &mut member.engine;
-            sessions.inherit(old.sessions, None, self.now.ms());
-            sessions.inherit(old.local_sessions, Some(local_sessions), self.now.ms());
-        }
-        member.local_expiry = Default::default();
+/// Tells a client that its session has `expired`, or disconnects it so that it asks another server.
+pub(super) fn refuse_session((reactor, number): Client, expired: bool, cx: &mut Context<impl SharedTree>) {
+    if expired {
+        cx.notify(reactor, Item::SessionRefused { number });
+    } else {
+        cx.disconnect(ConnectionKey { reactor, number }, CloseReason::NoLeader);
+    }
+}
+
+impl Clients {
+    pub(super) fn open_local_session(
+        &mut self,
+        connection: ConnectionKey,
+        timeout_ms: i32,
+        service: Service,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        let (session, touch) = self.engine.open_locally(connection, timeout_ms, cx.now.ms());
+        self.open_lease(session, connection, &touch, timeout_ms, service, cx.now);
+
+        let ConnectionKey { reactor, number } = connection;
+        cx.notify(reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
     }
 
-    pub(super) fn open_local_session(&mut self, connection: ConnectionKey, timeout_ms: i32) {
-        let (session, touch) = self.member.engine.open_locally(connection, timeout_ms, self.now.ms());
-        self.open_lease(session, connection, &touch, timeout_ms);
-        let number = connection.number;
-        self.notify(connection.reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
-    }
-
-    pub(super) fn session_created(&mut self, session: SessionId, timeout_ms: i32) {
+    pub(super) fn session_created(&mut self, session: SessionId, timeout_ms: i32, now: Now) {
         // It may have become local again, if it moved before its upgrade was committed.
-        if self.member.engine.upgrade(session).is_some() {
-            self.member.leases.upgrade(session);
+        if self.engine.upgrade(session).is_some() {
+            self.leases.upgrade(session);
         }
-        self.member.engine.sessions.track(session, timeout_ms, self.now.ms());
+        self.engine.sessions.track(session, timeout_ms, now.ms());
     }
 
     /// Whether the session has reconnected, or is reconnecting, on another connection. A request that is still queued
     /// on this one must be dropped: it would take effect after what the client has seen since. closeSession is always
     /// accepted.
-    pub(super) fn is_abandoned(&mut self, session: SessionId, connection: ConnectionKey, op: OpCode) -> bool {
+    pub(super) fn is_abandoned(
+        &mut self,
+        session: SessionId,
+        connection: ConnectionKey,
+        op: OpCode,
+        learner: Option<&LearnerSessions>,
+    ) -> bool {
         if op == OpCode::CLOSE_SESSION || mutant::is(Mutant::AbandonedRequestAccepted) {
             return false;
         }
-        let resuming = self.member.role.learning().and_then(|learning| learning.sessions.resuming(session));
-        let is_resuming = resuming.is_some_and(|other| other != connection);
-        let forwards = matches!(self.member.role, Role::Learning(_));
-        let sessions = self.member.engine.table_of(session);
+
+        let sessions = self.engine.table_of(session);
+        let is_resuming = learner.and_then(|it| it.resuming(session)).is_some_and(|other| other != connection);
         // A leader refuses such a request by a transaction. An observer master must do it for the leader.
-        let is_at_an_observer = forwards && sessions.has_left(session, THIS_SERVER);
+        let is_at_an_observer = learner.is_some() && sessions.has_left(session, THIS_SERVER);
+
         // The later connection may have ended already.
         is_resuming || is_at_an_observer || sessions.last_connection(session) != Some(connection)
     }
 
-    /// A client reconnects to its session.
-    pub(super) fn resume(
+    /// Closes the session's old connection. Returns false if the client was refused for a wrong password.
+    pub(super) fn begin_resume(
         &mut self,
-        connection: ConnectionKey,
-        session: SessionId,
+        resume: Resume,
         password: Option<&[u8]>,
-        timeout_ms: i32,
-    ) {
+        cx: &mut Context<impl SharedTree>,
+    ) -> bool {
+        let Resume { connection, session, .. } = resume;
         // As in Apache ZooKeeper, even before the password is checked.
-        if let Some(old) = self.member.engine.table_of(session).connection(session).filter(|old| *old != connection) {
-            self.disconnect(old, CloseReason::SessionMoved);
+        if let Some(old) = self.engine.table_of(session).connection(session).filter(|old| *old != connection) {
+            cx.disconnect(old, CloseReason::SessionMoved);
         }
-        let client = (connection.reactor, connection.number);
-        if session == 0 || password != Some(&session::password(session)[..]) {
-            self.refuse_session(client, true);
-        } else if matches!(self.member.role, Role::Learning(_)) && !self.member.engine.is_local(session) {
-            self.member.engine.sessions.set_owner(session, THIS_SERVER);
-            let mut data = session.to_bytes();
-            timeout_ms.encode(&mut data);
-            self.request_revalidation(session, data.into(), Revalidator::Client(connection, timeout_ms));
-        } else if !self.attach(connection, session, timeout_ms) {
-            // A deposed leader may not know a session that a newer leader has created, so it first confirms that it leads.
-            let Role::Leading(leading) = &mut self.member.role else { return self.refuse_session(client, true) };
-            let mut out = Vec::new();
-            leading.leader.refuse(client, self.now.ms(), &mut out);
-            self.perform(out);
+
+        let is_valid = session != 0 && password == Some(&session::password(session)[..]);
+        if !is_valid {
+            refuse_session(resume.client(), true, cx);
         }
+        is_valid
     }
 
     /// Binds a session to a connection and completes the handshake. Returns false if the session is not alive.
-    fn attach(&mut self, connection: ConnectionKey, session: SessionId, timeout_ms: i32) -> bool {
-        let (sessions, password) = (self.member.engine.table_of(session), session::password(session));
-        let Some(attached) = sessions.attach(session, Some(&password), timeout_ms, connection, self.now.ms()) else {
+    pub(super) fn attach(
+        &mut self,
+        Resume { connection, session, timeout_ms }: Resume,
+        service: Service,
+        forwarding: Option<&mut Forwarding>,
+        cx: &mut Context<impl SharedTree>,
+    ) -> bool {
+        let sessions = self.engine.table_of(session);
+        let password = session::password(session);
+        let Some(attached) = sessions.attach(session, Some(&password), timeout_ms, connection, cx.now.ms()) else {
             return false;
         };
         sessions.set_owner(session, THIS_SERVER);
-        let behind = !mutant::is(Mutant::ResumeReadsAhead) && self.add_barrier(session, connection);
-        let (number, touch) = (connection.number, attached.touch);
-        self.open_lease(session, connection, &touch, timeout_ms);
-        self.notify(connection.reactor, Item::SessionOpened { number, session, timeout_ms, touch, behind });
-        if !self.member.engine.is_local(session) {
-            self.announce_move(session, None);
-        }
+
+        let behind = !mutant::is(Mutant::ResumeReadsAhead) && self.add_barrier(session, connection, forwarding);
+        self.open_lease(session, connection, &attached.touch, timeout_ms, service, cx.now);
+
+        let ConnectionKey { reactor, number } = connection;
+        cx.notify(reactor, Item::SessionOpened { number, session, timeout_ms, touch: attached.touch, behind });
         true
     }
 
     /// Makes a connection wait for the session's writes that are pending, whichever member took them. Returns whether
     /// there are any. An observer learns of other members' writes only when they are committed.
-    fn add_barrier(&mut self, session: SessionId, connection: ConnectionKey) -> bool {
-        let last = self.member.pending.last_of(session);
-        if let Role::Learning(learning) = &mut self.member.role
-            && learning.forwarding.add_barrier(session, last.unwrap_or(Zxid::ZERO), connection)
+    fn add_barrier(
+        &mut self,
+        session: SessionId,
+        connection: ConnectionKey,
+        forwarding: Option<&mut Forwarding>,
+    ) -> bool {
+        let last = self.pending.last_of(session);
+        if let Some(forwarding) = forwarding
+            && forwarding.add_barrier(session, last.unwrap_or(Zxid::ZERO), connection)
         {
             return true;
         }
+
         let Some(zxid) = last else { return false };
-        self.member.pending.push(Pending { zxid, session, work: Work::Barrier(connection) });
+        self.pending.push(Pending { zxid, session, work: Work::Barrier(connection) });
         true
     }
+}
 
-    /// Tells a client that its session has `expired`, or disconnects it so that it asks another server.
-    pub(super) fn refuse_session(&mut self, (reactor, number): Client, expired: bool) {
-        if expired {
-            self.notify(reactor, Item::SessionRefused { number });
-        } else {
-            self.disconnect(ConnectionKey { reactor, number }, CloseReason::NoLeader);
+impl Leading {
+    pub(super) fn resume(&mut self, resume: Resume, clients: &mut Clients, cx: &mut Context<impl SharedTree>) {
+        if !clients.attach(resume, self.service(cx.settings), None, cx) {
+            // A deposed leader may not know a session that a newer leader has created, so it first confirms that it leads.
+            let mut out = Vec::new();
+            self.leader.refuse(resume.client(), cx.now.ms(), &mut out);
+            self.perform_all(out, &mut clients.engine, cx);
+        } else if !clients.engine.is_local(resume.session) {
+            announce_move(resume.session, self.leader.serving_links(), cx);
+        }
+    }
+
+    /// A client of another member reconnects to its session, which moves to that member.
+    pub(super) fn revalidate(
+        &mut self,
+        link: LinkId,
+        data: &[u8],
+        engine: &mut Engine,
+        ensemble: &Ensemble,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        if let Some((session, _)) = session_and_timeout(data)
+            && engine.sessions.standing(session) == Standing::Alive
+        {
+            engine.sessions.set_owner(session, self.owner_of(link, ensemble));
+            announce_move(session, self.leader.serving_links().filter(|other| *other != link), cx);
+
+            // A connection that stayed would keep the session alive and go on reading.
+            if let Some(old) = engine.sessions.connection(session) {
+                cx.disconnect(old, CloseReason::SessionMoved);
+            }
+        }
+
+        self.answer_revalidation(link, data, false, engine, cx);
+    }
+
+    /// Zab may hold a REVALIDATE back until a quorum has confirmed that this server leads, and then repeats it with
+    /// `is_confirmed`. The repetition does not move the session: during the wait, its client may have connected to yet
+    /// another member.
+    pub(super) fn answer_revalidation(
+        &mut self,
+        link: LinkId,
+        data: &[u8],
+        is_confirmed: bool,
+        engine: &mut Engine,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        let Some((session, timeout_ms)) = session_and_timeout(data) else {
+            let why = "REVALIDATE packet lacks the session id or the timeout".into();
+            return self.perform(zab::Output::Close { link, why }, engine, cx);
+        };
+        let is_alive =
+            engine.sessions.touch(session, timeout_ms, cx.now.ms()) && !mutant::is(Mutant::LivingSessionRefused);
+
+        let mut out = Vec::new();
+        if is_confirmed || self.leader.may_answer(link, data, is_alive, &mut out) {
+            cx.metrics.readings.add(metrics::REVALIDATE_COUNT, 1);
+            cx.send(link, revalidation_answer(session, is_alive, engine.zxid()));
+        }
+        self.perform_all(out, engine, cx);
+    }
+}
+
+impl Learning {
+    pub(super) fn resume(&mut self, resume: Resume, clients: &mut Clients, cx: &mut Context<impl SharedTree>) {
+        let Resume { connection, session, timeout_ms } = resume;
+        if clients.engine.is_local(session) {
+            return self.attach(resume, clients, cx);
+        }
+
+        clients.engine.sessions.set_owner(session, THIS_SERVER);
+        let mut data = session.to_bytes();
+        timeout_ms.encode(&mut data);
+        self.request_revalidation(session, data.into(), Revalidator::Client(connection, timeout_ms), cx);
+    }
+
+    fn attach(&mut self, resume: Resume, clients: &mut Clients, cx: &mut Context<impl SharedTree>) {
+        if !clients.attach(resume, self.service(), Some(&mut self.forwarding), cx) {
+            refuse_session(resume.client(), true, cx);
+        } else if !clients.engine.is_local(resume.session) {
+            announce_move(resume.session, self.observer_links(), cx);
         }
     }
 
     /// Sends a REVALIDATE packet. A client that waits here for the same session is disconnected: either it has given
     /// up and must not get the answer, or it will connect again.
-    pub(super) fn request_revalidation(&mut self, session: SessionId, data: Bytes, revalidator: Revalidator) {
-        if let Some(old) = self.member.role.as_learner().sessions.begin_revalidation(session, revalidator) {
-            self.disconnect(old, CloseReason::SessionMoved);
+    pub(super) fn request_revalidation(
+        &mut self,
+        session: SessionId,
+        data: Bytes,
+        revalidator: Revalidator,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        if let Some(old) = self.sessions.begin_revalidation(session, revalidator) {
+            cx.disconnect(old, CloseReason::SessionMoved);
         }
-        self.send(LEADER, Packet::with(kind::REVALIDATE, Zxid(-1), data).encode());
+        cx.send(self.link, Packet::with(kind::REVALIDATE, Zxid(-1), data).encode());
     }
 
-    /// On a leader: a client of another member reconnects to its session. The request `is_confirmed` when it comes a
-    /// second time, after a quorum has confirmed that this server leads.
-    pub(super) fn revalidate(&mut self, link: LinkId, data: &[u8], is_confirmed: bool) {
-        let mut reader = Reader::unlimited(data);
-        let (Ok(session), Ok(timeout_ms)) = (reader.long(), reader.int()) else {
-            return self.close_link(link, Some("REVALIDATE packet lacks the session id or the timeout".into()));
-        };
-        // A client whose request has waited may be elsewhere by now.
-        if !is_confirmed && self.member.engine.sessions.standing(session) == Standing::Alive {
-            let owner = self.owner_of(link);
-            self.member.engine.sessions.set_owner(session, owner);
-            self.announce_move(session, Some(link));
-            // A connection that stayed would keep the session alive and go on reading.
-            if let Some(old) = self.member.engine.sessions.connection(session) {
-                self.disconnect(old, CloseReason::SessionMoved);
-            }
-        }
-        let is_alive = self.member.engine.sessions.touch(session, timeout_ms, self.now.ms())
-            && !mutant::is(Mutant::LivingSessionRefused);
-        let mut out = Vec::new();
-        if is_confirmed || self.member.role.as_leader().leader.may_answer(link, data, is_alive, &mut out) {
-            self.member.metrics.readings.add(metrics::REVALIDATE_COUNT, 1);
-            self.send(link, revalidation_answer(session, is_alive, self.member.engine.zxid()));
-        }
-        self.perform(out);
-    }
-
-    /// On a learner: the leader's answer.
-    pub(super) fn revalidated(&mut self, data: &[u8]) {
+    /// The leader has answered a REVALIDATE packet.
+    pub(super) fn revalidated(&mut self, data: &[u8], clients: &mut Clients, cx: &mut Context<impl SharedTree>) {
         let mut reader = Reader::unlimited(data);
         let (Ok(session), Ok(is_valid)) = (reader.long(), reader.bool()) else {
-            return self.end_role("the leader sent a truncated REVALIDATE packet");
+            return cx.end_role("the leader sent a truncated REVALIDATE packet");
         };
-        let revalidator = self.member.role.as_learner().sessions.end_revalidation(session);
+        let Some(revalidator) = self.sessions.end_revalidation(session) else { return };
+
         // The session's creation may not be applied here yet, and its owner must be recorded now.
-        if let Some(Revalidator::Client(_, timeout_ms) | Revalidator::Observer(_, timeout_ms)) = revalidator
+        let sessions = &mut clients.engine.sessions;
+        if let Revalidator::Client(_, timeout_ms) | Revalidator::Observer(_, timeout_ms) = revalidator
             && is_valid
-            && self.member.engine.sessions.standing(session) == Standing::Unknown
+            && sessions.standing(session) == Standing::Unknown
         {
-            self.member.engine.sessions.track(session, timeout_ms, self.now.ms());
+            sessions.track(session, timeout_ms, cx.now.ms());
         }
+
         match revalidator {
-            Some(Revalidator::Client(connection, timeout_ms)) => {
-                if !(is_valid && self.attach(connection, session, timeout_ms)) {
-                    self.refuse_session((connection.reactor, connection.number), true);
-                }
+            Revalidator::Client(connection, timeout_ms) if is_valid => {
+                self.attach(Resume { connection, session, timeout_ms }, clients, cx)
             }
-            Some(Revalidator::Observer(link, _)) => self.relay_answer(link, session, is_valid),
-            Some(Revalidator::Probe(sent_ms)) => self.round_trip_completed(sent_ms, 0),
-            Some(Revalidator::Disconnected) | None => {}
+            Revalidator::Client(connection, _) => refuse_session((connection.reactor, connection.number), true, cx),
+            Revalidator::Observer(link, _) => self.relay_answer(link, session, is_valid, sessions, cx),
+            Revalidator::Probe(sent_ms) => self.round_trip_completed(sent_ms, 0, &mut clients.leases, cx.now),
+            Revalidator::Disconnected => {}
         }
     }
 
-    /// A learner reports the sessions that it has touched. An observer master passes them on with its next PING reply.
-    pub(super) fn sessions_touched(&mut self, data: &[u8]) {
-        let member = &mut *self.member;
-        // An observer serves a session once it is committed. A follower with a slow disk applies it later.
-        let pending = member.role.learning().map(|_| member.pending.iter()).into_iter().flatten();
-        let creations = pending.filter(|pending| matches!(pending.work, Work::Txn { op: OpCode::CREATE_SESSION, .. }));
-        let created: HashSet<SessionId> = creations.map(|pending| pending.session).collect();
-        for pair in data.chunks_exact(12) {
-            let mut reader = Reader::unlimited(pair);
-            let (Ok(session), Ok(timeout_ms)) = (reader.long(), reader.int()) else { continue };
-            // BOUNDED: nothing is kept of unknown sessions.
-            let is_known =
-                member.engine.sessions.touch(session, timeout_ms, self.now.ms()) || created.contains(&session);
-            if let (true, Role::Learning(learning)) = (is_known, &mut member.role) {
-                learning.sessions.touched_by_observer(session, timeout_ms);
-            }
+    /// Replies to a ping with the sessions that were touched since the last reply.
+    pub(super) fn answer_ping(&mut self, zxid: Zxid, sessions: &mut SessionTable, cx: &mut Context<impl SharedTree>) {
+        for reply in self.sessions.ping_replies(sessions.heard(), zxid) {
+            cx.send(self.link, reply);
         }
     }
 
-    /// On a learner: replies to a ping with the sessions that were touched since the last reply.
-    pub(super) fn report_sessions(&mut self, zxid: Zxid) {
-        let touched = self.member.engine.sessions.heard();
-        for reply in self.member.role.as_learner().sessions.ping_replies(touched, zxid) {
-            self.send(LEADER, reply);
-        }
+    /// The same without a ping.
+    pub(super) fn report_sessions(&mut self, sessions: &mut SessionTable, cx: &mut Context<impl SharedTree>) {
+        self.answer_ping(self.learner.history().last(), sessions, cx);
     }
 }

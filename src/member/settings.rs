@@ -199,12 +199,12 @@ impl Settings {
 impl Member {
     /// Takes the keys that a reload can change. They apply to later requests only, so this has no outputs.
     pub fn reload(&mut self, config: &Config, now: Now) {
-        self.engine.set_enforce_quota(config.enforce_quota);
+        self.clients.engine.set_enforce_quota(config.enforce_quota);
 
         let throttle = connection_throttle(config);
         if throttle != self.settings.throttle {
             self.settings.throttle = throttle;
-            self.throttle = ConnectionThrottle::new(throttle, now.ms());
+            self.clients.intake.throttle = ConnectionThrottle::new(throttle, now.ms());
         }
     }
 }

@@ -64,7 +64,8 @@ impl DiskLag {
 
     /// The samples include a pause of the process, or belong to an earlier role.
     pub fn discard_samples(&mut self) {
-        (self.log, self.commit) = Default::default();
+        self.log = Wait::default();
+        self.commit = Wait::default();
     }
 
     /// Runs after every input.
@@ -76,7 +77,8 @@ impl DiskLag {
     /// Runs with each heartbeat. An observer sees no proposals, so the leader says how long its commits take. Returns
     /// whether committed transactions may be applied ahead of the log.
     pub fn assess(&mut self, leaders_wait_ms: Option<i64>, now_ms: i64, times: HealthTimes) -> bool {
-        let ((log_ms, has_logged), (commit_ms, _)) = (self.log.take(now_ms), self.commit.take(now_ms));
+        let (log_ms, has_logged) = self.log.take(now_ms);
+        let (commit_ms, _) = self.commit.take(now_ms);
         self.commit_wait_ms = commit_ms.max(self.commit_wait_ms - times.heartbeat_ms / 2);
         self.is_slow = log_ms > times.unit_ms / 20 || self.is_slow && !has_logged;
         self.write_ms = if has_logged { log_ms } else { log_ms.max(self.write_ms - self.write_ms / 100 - 1) };

@@ -2,13 +2,19 @@
 //! `zab/history/diff_trunc_snap.rs` chooses DIFF, TRUNC or SNAP, and `zab::catch_up` orders the steps; this module
 //! paces the steps and limits how many syncs run at once.
 
+use super::context::Context;
+use super::digests::send_fingerprint;
 use super::divergence::TreeCheck;
+use super::quorum::Quorum;
+use super::replica::Extent;
 use super::role::Role;
-use super::{Output, SharedTree, Step, Transfer};
+use super::{Output, Settings, SharedTree, Transfer};
+use crate::config::Ensemble;
 use crate::consensus::zab::catch_up::{CatchUp, Next};
-use crate::consensus::zab::{self, LinkId, Plan, ServerId, Violation};
+use crate::consensus::zab::{self, History, Leader, Learner, LinkId, Plan, ServerId, Violation};
+use crate::mutant::{self, Mutant};
 use crate::state::tree::Tree;
-use crate::telemetry::metrics;
+use crate::telemetry::metrics::{self, Readings};
 use crate::wire::proto::Zxid;
 use std::collections::BTreeMap;
 
@@ -90,32 +96,134 @@ impl LearnerLinks {
     fn running(&self, kind: Kind) -> usize {
         self.syncs.values().filter(|sync| sync.permit == Permit::Held(kind)).count()
     }
-}
-
-impl<S: SharedTree> Step<'_, S> {
-    fn learner_links(&mut self) -> &mut LearnerLinks {
-        self.member.role.learners().expect("only leaders and followers have learners")
-    }
 
     fn sync(&mut self, link: LinkId) -> &mut Sync {
-        self.learner_links().syncs.get_mut(&link).expect("the sync is running")
+        self.syncs.get_mut(&link).expect("the sync is running")
     }
 
     /// Returns whether the link was open.
-    pub(super) fn remove_learner_link(&mut self, link: LinkId) -> bool {
-        let was_open = self.member.role.learners().is_some_and(|learners| learners.open.remove(&link).is_some());
+    pub fn remove(&mut self, link: LinkId, readings: &mut Readings) -> bool {
+        let was_open = self.open.remove(&link).is_some();
         if was_open {
-            self.end_sync(link);
+            self.end_sync(link, readings);
         }
         was_open
     }
 
+    fn end_sync(&mut self, link: LinkId, readings: &mut Readings) {
+        if self.syncs.contains_key(&link) {
+            self.set_permit(link, Permit::None, readings);
+            self.syncs.remove(&link);
+        }
+    }
+
+    /// Returns whether the link still has a sync.
+    pub fn end_transfer(&mut self, link: LinkId, was_sent: bool) -> bool {
+        let Some(sync) = self.syncs.get_mut(&link) else { return false };
+        assert!(sync.due_ms.is_none(), "link {link} has no transfer");
+
+        if !was_sent {
+            sync.catch_up.refused();
+        }
+        true
+    }
+
+    pub fn due_syncs(&self, now_ms: i64) -> Vec<LinkId> {
+        let due = self.syncs.iter().filter(|(_, sync)| sync.due_ms.is_some_and(|at_ms| at_ms <= now_ms));
+        due.map(|(link, _)| *link).collect()
+    }
+
+    /// `None` unless the sync has the permit for a snapshot.
+    pub fn tree_check(&self, link: LinkId) -> Option<TreeCheck> {
+        self.syncs.get(&link).filter(|sync| sync.permit == Permit::Held(Kind::Snap)).map(|sync| sync.tree_check)
+    }
+
+    pub fn set_tree_check(&mut self, link: LinkId, check: TreeCheck) {
+        self.sync(link).tree_check = check;
+    }
+
+    fn set_permit(&mut self, link: LinkId, permit: Permit, readings: &mut Readings) {
+        let before = std::mem::replace(&mut self.sync(link).permit, permit);
+
+        for changed in [before, permit] {
+            if let Permit::Held(kind) = changed {
+                let summary =
+                    if kind == Kind::Snap { metrics::INFLIGHT_SNAP_COUNT } else { metrics::INFLIGHT_DIFF_COUNT };
+                readings.record(summary, self.running(kind) as i64);
+            }
+        }
+    }
+}
+
+fn syncs_max(kind: Kind, settings: &Settings) -> usize {
+    if kind == Kind::Snap { settings.snap_syncs_max } else { settings.diff_syncs_max }
+}
+
+/// The Zab instance whose history a learner gets.
+enum Source<'a> {
+    Leader(&'a mut Leader),
+    ObserverMaster(&'a mut Learner),
+}
+
+impl Source<'_> {
+    fn history(&self) -> &History {
+        match self {
+            Source::Leader(leader) => leader.history(),
+            Source::ObserverMaster(learner) => learner.history(),
+        }
+    }
+
+    fn epoch(&self) -> Option<i64> {
+        match self {
+            Source::Leader(leader) => leader.epoch(),
+            Source::ObserverMaster(learner) => Some(learner.epoch()),
+        }
+    }
+}
+
+/// The result of one step of a sync.
+pub(super) enum Progress {
+    /// The timer or the end of a transfer continues it.
+    Waiting,
+    /// It has got its permit, and the next step is due at once.
+    Permitted,
+    /// The link must be closed.
+    Failed(String),
+    /// The caller performs these outputs, and then calls [`SyncSender::finish`].
+    Joined(Plan, Vec<zab::Output>),
+}
+
+/// Takes the steps of the sync on one link.
+pub(super) struct SyncSender<'a> {
+    link: LinkId,
+    learners: &'a mut LearnerLinks,
+    source: Source<'a>,
+}
+
+impl<'a> SyncSender<'a> {
+    /// `None` in a role without learners.
+    pub fn of(role: &'a mut Role, link: LinkId) -> Option<Self> {
+        let (learners, source) = match role {
+            Role::Leading(leading) => (&mut leading.learners, Source::Leader(&mut leading.leader)),
+            Role::Learning(learning) => (&mut learning.learners, Source::ObserverMaster(&mut learning.learner)),
+            _ => return None,
+        };
+        Some(SyncSender { link, learners, source })
+    }
+
     /// The first step runs from the timer, after the remaining outputs of Zab's current step.
-    pub(super) fn begin_sync(&mut self, link: LinkId, member: ServerId, peer: Zxid) {
-        let has_extension = self.learner_links().has_extension(link);
-        let sends_snapshot = self.member.settings.force_snapshot_sync
-            || self.arbitrate(|arbiter, facts| arbiter.must_send_snapshot(facts, peer, has_extension));
-        let catch_up = match self.learner_links().introduction(link).truncation {
+    pub fn begin(
+        &mut self,
+        member: ServerId,
+        peer: Zxid,
+        quorum: &mut Quorum,
+        extent: Extent,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        let Introduction { has_extension, truncation, .. } = self.learners.introduction(self.link);
+        let sends_snapshot = cx.settings.force_snapshot_sync
+            || quorum.arbitrate(extent, cx, |arbiter, facts| arbiter.must_send_snapshot(facts, peer, has_extension));
+        let catch_up = match truncation {
             _ if sends_snapshot => CatchUp::new(Zxid(-1)),
             Some(to) => {
                 tracing::info!(member, %peer, %to, "TRUNC sync: the member must truncate its log");
@@ -124,110 +232,94 @@ impl<S: SharedTree> Step<'_, S> {
             None => CatchUp::new(peer),
         };
 
-        let tree_check = self.plan_tree_check(link, member);
-        let sync = Sync { member, peer, catch_up, permit: Permit::None, tree_check, due_ms: Some(self.now.ms()) };
-        self.learner_links().syncs.insert(link, sync);
+        // An Apache ZooKeeper learner gets its snapshot at once, as from a Java leader.
+        let checks_tree = matches!(self.source, Source::Leader(_)) && has_extension && cx.settings.self_healing;
+        let tree_check = if checks_tree { TreeCheck::NotBegun } else { TreeCheck::Over };
+        quorum.arbiter.disputes.end_objection(member);
+
+        let sync = Sync { member, peer, catch_up, permit: Permit::None, tree_check, due_ms: Some(cx.now.ms()) };
+        self.learners.syncs.insert(self.link, sync);
     }
 
-    fn end_sync(&mut self, link: LinkId) {
-        if self.learner_links().syncs.contains_key(&link) {
-            self.set_permit(link, Permit::None);
-            self.learner_links().syncs.remove(&link);
-        }
+    /// Schedules a retry. Returns false if the sync still waits for a permit.
+    pub fn begin_step(&mut self, cx: &mut Context<impl SharedTree>) -> bool {
+        self.learners.sync(self.link).due_ms = Some(cx.now.ms() + RETRY_MS);
+        self.acquire_permit(cx)
     }
 
-    pub(super) fn transferred(&mut self, link: LinkId, was_sent: bool) {
-        let Some(sync) = self.member.role.learners().and_then(|learners| learners.syncs.get_mut(&link)) else { return };
-        assert!(sync.due_ms.is_none(), "link {link} has no transfer");
-        if !was_sent {
-            sync.catch_up.refused();
-        }
-        self.continue_sync(link);
-    }
+    pub fn advance(&mut self, quorum: &mut Quorum, cx: &mut Context<impl SharedTree>) -> Progress {
+        let link = self.link;
+        let Sync { member, peer, .. } = *self.learners.sync(link);
+        let Introduction { has_extension, holds_clients, .. } = self.learners.introduction(link);
 
-    pub(super) fn continue_syncs(&mut self) {
-        let Some(learners) = self.member.role.learners() else { return };
-        let due = learners.syncs.iter().filter(|(_, sync)| sync.due_ms.is_some_and(|at_ms| at_ms <= self.now.ms()));
-        for link in Vec::from_iter(due.map(|(link, _)| *link)) {
-            self.continue_sync(link);
-        }
-    }
-
-    fn continue_sync(&mut self, link: LinkId) {
-        let retry_ms = self.now.ms() + RETRY_MS;
-        let sync = self.sync(link);
-        let (member, peer) = (sync.member, sync.peer);
-        sync.due_ms = Some(retry_ms);
-        if !self.acquire_permit(link) || self.awaits_tree_check(link) {
-            return;
-        }
         let mut out = Vec::new();
-        let what = match self.next_sync_step(link, &mut out) {
-            Err(violation) => return self.close_link(link, Some(format!("the sync failed: {violation}"))),
-            Ok(next) if self.withholds_sync(member, matches!(next, Next::Copy(_))) => {
-                return self.close_link(link, Some("no quorum has confirmed this server's data yet".into()));
+        let next = match self.next_step(quorum.membership.active(), &mut out, cx) {
+            Ok(next) => next,
+            Err(violation) => return Progress::Failed(format!("the sync failed: {violation}")),
+        };
+
+        let heeds_disputes = cx.settings.has_extension && !mutant::is(Mutant::DisputedTreeLeads);
+        if heeds_disputes && quorum.arbiter.disputes.withhold_sync(member, matches!(next, Next::Copy(_))) {
+            return Progress::Failed("no quorum has confirmed this server's data yet".into());
+        }
+
+        let what = match next {
+            Next::Pause => return Progress::Waiting,
+            Next::Turn { by_copy } => return self.request_permit(if by_copy { Kind::Snap } else { Kind::Diff }, cx),
+            Next::Joined(plan, head) => {
+                head.into_iter().for_each(|head| cx.send(link, head.encode()));
+                if let Some(epoch) = self.source.epoch().filter(|_| has_extension) {
+                    send_fingerprint(link, epoch, cx);
+                }
+                return Progress::Joined(plan, out);
             }
-            Ok(Next::Pause) => return,
-            Ok(Next::Turn { by_copy }) => {
-                return self.request_permit(link, if by_copy { Kind::Snap } else { Kind::Diff });
-            }
-            Ok(Next::Joined(plan, head)) => {
-                head.into_iter().for_each(|head| self.send(link, head.encode()));
-                self.send_fingerprint(link);
-                self.perform(out);
-                return self.sync_sent(link, plan);
-            }
-            Ok(Next::Send(packets)) => {
-                packets.into_iter().for_each(|packet| self.send(link, packet.encode()));
+            Next::Send(packets) => {
+                packets.into_iter().for_each(|packet| cx.send(link, packet.encode()));
                 Transfer::Queued
             }
-            Ok(Next::Files { head, from, to }) => {
-                let is_unlimited = self.learner_links().introduction(link).holds_clients;
-                Transfer::Log { member, head: head.map(|head| head.encode()), from, to, is_unlimited }
+            Next::Files { head, from, to } => {
+                Transfer::Log { member, head: head.map(|head| head.encode()), from, to, is_unlimited: holds_clients }
             }
-            Ok(Next::Copy(mut head)) => {
+            Next::Copy(mut head) => {
                 // The start of an epoch is in no log, so that zxid would cause more SNAP syncs after the next election. But
                 // it keeps a Java learner from replaying later transactions of its own on top of the snapshot.
-                let newest = self.member.role.history().newest();
+                let newest = self.source.history().newest();
                 if head.zxid.counter() == 0 && peer <= newest && newest > Zxid::ZERO {
                     head.zxid = newest;
                 }
+
                 tracing::info!(member, %peer, upto = %head.zxid, "SNAP sync: sending a snapshot");
-                self.send(link, head.encode());
-                self.sync(link).tree_check = TreeCheck::Over;
+                cx.send(link, head.encode());
+                self.learners.set_tree_check(link, TreeCheck::Over);
                 Transfer::Snapshot
             }
         };
-        self.sync(link).due_ms = None;
-        self.emit(Output::Transfer { link, what });
+
+        self.learners.sync(link).due_ms = None;
+        cx.emit(Output::Transfer { link, what });
+        Progress::Waiting
     }
 
-    fn awaits_tree_check(&mut self, link: LinkId) -> bool {
-        let Sync { permit: Permit::Held(Kind::Snap), tree_check, .. } = *self.sync(link) else { return false };
-        let tree_check = self.continue_tree_check(tree_check);
-        self.sync(link).tree_check = tree_check;
-        matches!(tree_check, TreeCheck::Running { .. })
-    }
+    fn next_step(
+        &mut self,
+        ensemble: &Ensemble,
+        out: &mut Vec<zab::Output>,
+        cx: &Context<impl SharedTree>,
+    ) -> Result<Next, Violation> {
+        let catch_up = &mut self.learners.sync(self.link).catch_up;
+        let history = self.source.history();
+        let lacks = history.lacks(catch_up.reached(), cx.settings.diff_bytes_max);
+        let applied = cx.shared.read(Tree::zxid);
 
-    fn next_sync_step(&mut self, link: LinkId, out: &mut Vec<zab::Output>) -> Result<Next, Violation> {
-        let mut catch_up = self.sync(link).catch_up.clone();
-        let history = self.member.role.history();
-        let lacks = history.lacks(catch_up.reached(), self.member.settings.diff_bytes_max);
-        let (newest, decided) = (history.newest(), history.decided());
-        let next = catch_up.next(lacks, newest, self.shared.read(Tree::zxid), decided, |peer| {
-            if let Role::Leading(leading) = &mut self.member.role {
-                return leading.leader.join(link, peer, out);
-            }
-            let configuration = self.member.quorum().membership.active().to_string();
-            self.member.role.as_learner().learner.join_observer(link, peer, configuration.into(), out)
-        });
-        self.sync(link).catch_up = catch_up;
-        next
+        catch_up.next(lacks, history.newest(), applied, history.decided(), |peer| match &mut self.source {
+            Source::Leader(leader) => leader.join(self.link, peer, out),
+            Source::ObserverMaster(learner) => learner.join_observer(self.link, peer, ensemble.to_string().into(), out),
+        })
     }
 
     /// Everything that the learner lacked is queued. From now on `initLimit` applies to it.
-    fn sync_sent(&mut self, link: LinkId, plan: Plan) {
-        let Sync { member, peer, permit, .. } = *self.sync(link);
+    pub fn finish(self, plan: Plan, cx: &mut Context<impl SharedTree>) {
+        let Sync { member, peer, permit, .. } = *self.learners.sync(self.link);
         match plan {
             Plan::Trunc(to) => tracing::info!(member, %peer, %to, "TRUNC sync: the member must truncate its log"),
             Plan::Diff { from, to } => {
@@ -235,51 +327,43 @@ impl<S: SharedTree> Step<'_, S> {
             }
             Plan::Snap => unreachable!("a snapshot is sent before the learner joins"),
         }
-        let counts = &mut self.member.metrics.leader;
-        *(if permit == Permit::Held(Kind::Snap) { &mut counts.snaps } else { &mut counts.diffs }) += 1;
-        self.end_sync(link);
-        match &mut self.member.role {
-            Role::Leading(leading) => leading.leader.brought(link, self.now.ms()),
-            role => role.as_learner().learner.brought_observer(link, self.now.ms()),
+
+        match permit {
+            Permit::Held(Kind::Snap) => cx.metrics.leader.snaps += 1,
+            _ => cx.metrics.leader.diffs += 1,
+        }
+        self.learners.end_sync(self.link, &mut cx.metrics.readings);
+
+        match self.source {
+            Source::Leader(leader) => leader.brought(self.link, cx.now.ms()),
+            Source::ObserverMaster(learner) => learner.brought_observer(self.link, cx.now.ms()),
         }
     }
 
-    fn request_permit(&mut self, link: LinkId, kind: Kind) {
-        self.set_permit(link, Permit::Awaited(kind));
-        if self.acquire_permit(link) {
-            return self.continue_sync(link);
+    fn request_permit(&mut self, kind: Kind, cx: &mut Context<impl SharedTree>) -> Progress {
+        self.learners.set_permit(self.link, Permit::Awaited(kind), &mut cx.metrics.readings);
+        if self.acquire_permit(cx) {
+            return Progress::Permitted;
         }
+
         tracing::info!(
-            max = self.syncs_max(kind),
+            max = syncs_max(kind, cx.settings),
             snap = kind == Kind::Snap,
             "an observer waits to synchronize (leader.maxConcurrentSnapSyncs, leader.maxConcurrentDiffSyncs)"
         );
+        Progress::Waiting
     }
 
     /// A voter never waits. An observer does, so that many of them cannot take the disk and the network from the
     /// voters. Apache ZooKeeper disconnects it instead, and it comes back at once (`LearnerSyncThrottler`).
-    fn acquire_permit(&mut self, link: LinkId) -> bool {
-        let Permit::Awaited(kind) = self.sync(link).permit else { return true };
-        let votes = self.member.role.leading().is_some_and(|leading| leading.leader.votes(link));
-        let is_free = votes || self.learner_links().running(kind) < self.syncs_max(kind);
+    fn acquire_permit(&mut self, cx: &mut Context<impl SharedTree>) -> bool {
+        let Permit::Awaited(kind) = self.learners.sync(self.link).permit else { return true };
+        let votes = matches!(&self.source, Source::Leader(leader) if leader.votes(self.link));
+
+        let is_free = votes || self.learners.running(kind) < syncs_max(kind, cx.settings);
         if is_free {
-            self.set_permit(link, Permit::Held(kind));
+            self.learners.set_permit(self.link, Permit::Held(kind), &mut cx.metrics.readings);
         }
         is_free
-    }
-
-    fn syncs_max(&self, kind: Kind) -> usize {
-        if kind == Kind::Snap { self.member.settings.snap_syncs_max } else { self.member.settings.diff_syncs_max }
-    }
-
-    fn set_permit(&mut self, link: LinkId, permit: Permit) {
-        for changed in [std::mem::replace(&mut self.sync(link).permit, permit), permit] {
-            if let Permit::Held(kind) = changed {
-                let summary =
-                    if kind == Kind::Snap { metrics::INFLIGHT_SNAP_COUNT } else { metrics::INFLIGHT_DIFF_COUNT };
-                let running = self.learner_links().running(kind);
-                self.member.metrics.readings.record(summary, running as i64);
-            }
-        }
     }
 }

@@ -60,6 +60,10 @@ impl VoterReports {
         self.pre_votes.keys().copied().filter(answers)
     }
 
+    pub fn knows_questions(&self, voter: ServerId) -> bool {
+        self.pre_votes.get(&voter).is_some_and(Option::is_some)
+    }
+
     pub fn add_recipient(&mut self, id: ServerId) {
         if self.recipients.len() >= RECIPIENTS_MAX {
             self.recipients.pop_last();

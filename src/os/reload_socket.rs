@@ -23,16 +23,13 @@ fn address(pid: u32) -> io::Result<SocketAddr> {
     }
 }
 
-fn runtime() -> io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
-}
-
-/// Serves root and this process's user on a new thread. `reload` gets the user id, and whether the reload is forced.
-pub(crate) fn serve(reload: impl Fn(u32, bool) -> String + Send + Sync + 'static) -> io::Result<()> {
+/// Binds the socket, and returns the task that serves root and this process's user. `reload` gets the user id, and
+/// whether the reload is forced.
+pub(crate) fn listen(reload: impl Fn(u32, bool) -> String) -> io::Result<impl Future<Output = io::Result<()>>> {
     let listener = UnixListener::bind_addr(&address(std::process::id())?)?;
     listener.set_nonblocking(true)?;
 
-    let accept = async move {
+    Ok(async move {
         let listener = tokio::net::UnixListener::from_std(listener)?;
         loop {
             match listener.accept().await {
@@ -41,11 +38,7 @@ pub(crate) fn serve(reload: impl Fn(u32, bool) -> String + Send + Sync + 'static
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             }
         }
-    };
-    std::thread::Builder::new()
-        .name("reload".into())
-        .spawn(move || -> io::Result<()> { runtime()?.block_on(accept) })
-        .map(drop)
+    })
 }
 
 async fn answer(mut caller: tokio::net::UnixStream, reload: &impl Fn(u32, bool) -> String) -> io::Result<()> {
@@ -64,7 +57,7 @@ pub(crate) fn request(pid: u32, is_forced: bool) -> io::Result<String> {
     let server = UnixStream::connect_addr(&address(pid)?)?;
     server.set_nonblocking(true)?;
 
-    runtime()?.block_on(async {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut server = tokio::net::UnixStream::from_std(server)?;
         if server.peer_cred()?.pid() != i32::try_from(pid).ok() {
             return Err(io::Error::other("another process has its socket"));

@@ -7,6 +7,8 @@ use std::sync::Arc;
 pub(super) const KEEP: usize = 512;
 /// The capacity that a non-empty buffer may keep beyond twice its length.
 const SPARE_MAX: usize = 8 << 10;
+/// The length of a frame is allocated once one byte in this many has arrived (BOUNDED).
+const RESERVE_FACTOR_MAX: usize = 32;
 
 /// A byte queue. Consumed bytes are removed only when they make up half of it: a long backlog is consumed in many small
 /// pieces, and moving the rest after each piece would block the event loop.
@@ -59,13 +61,15 @@ impl Buffer {
 
     /// The number of bytes that have not been consumed.
     pub fn len(&self) -> usize {
-        self.footprint() - self.consumed + self.front.as_ref().map_or(0, |front| front.len())
+        self.footprint() - self.consumed + self.front.as_ref().map_or(0, |front| front.body.len())
+            - self.front.as_ref().map_or(0, |front| front.consumed)
     }
 
-    /// The bytes in memory, including consumed ones that are not removed yet: less than twice the length. A shared
-    /// reply does not count.
+    /// The bytes in memory, including consumed ones that are not removed yet: less than twice the length. The body of
+    /// a shared reply does not count.
     pub(super) fn footprint(&self) -> usize {
-        self.bytes.len() + self.shared.as_ref().map_or(0, |shared| shared.bytes)
+        let head = self.front.as_ref().map_or(0, |front| front.head.len());
+        head + self.bytes.len() + self.shared.as_ref().map_or(0, |shared| shared.bytes)
     }
 
     /// Whether all bytes have been consumed.
@@ -79,6 +83,19 @@ impl Buffer {
             self.copy_shared();
         }
         &mut self.bytes
+    }
+
+    /// Appends a client's bytes. `frame_bytes` is the length of the incomplete frame at the front, if the limits have
+    /// reserved it. The buffer grows to that length in one step, because each step copies the contents.
+    pub(super) fn append_input(&mut self, bytes: &[u8], frame_bytes: usize) {
+        let arrived = self.len() + bytes.len();
+        let is_full = self.bytes.len() + bytes.len() > self.bytes.capacity();
+        if is_full && (frame_bytes / RESERVE_FACTOR_MAX..frame_bytes).contains(&arrived) {
+            // The last read may bring the start of the next frame too.
+            self.bytes.reserve_exact(frame_bytes - self.len() + bytes.len());
+        }
+
+        self.bytes.extend_from_slice(bytes);
     }
 
     /// Appends a frame without copying it.
@@ -110,10 +127,11 @@ impl Buffer {
         shared.frames.iter().for_each(|frame| self.bytes.extend_from_slice(frame));
     }
 
-    /// Replaces the last bytes with `body`, which equals them.
-    pub(super) fn share_reply(&mut self, body: Arc<[u8]>) {
-        let head = self.waiting()[..self.len() - body.len()].to_vec();
-        *self = Buffer { front: Some(Box::new(SharedReply { head, body, consumed: 0 })), ..Buffer::default() };
+    /// Replaces a range of [`Buffer::end`] with `body`.
+    pub(super) fn share_reply(&mut self, range: Range<usize>, body: Arc<[u8]>) {
+        let head = self.waiting()[..range.start - self.consumed].to_vec();
+        let front = Some(Box::new(SharedReply { head, body, consumed: 0 }));
+        *self = Buffer { front, bytes: self.bytes[range.end..].to_vec(), ..Buffer::default() };
     }
 
     pub(super) fn has_shared_reply(&self) -> bool {
@@ -131,20 +149,18 @@ impl Buffer {
 
     /// Passes the contents to `write` until it takes less than it is offered. Returns the bytes taken, which the caller
     /// has to consume.
-    pub(super) fn write<E>(&mut self, write: &mut impl FnMut(&[u8]) -> Result<usize, E>) -> Result<usize, E> {
-        let mut taken = 0;
-        for part in self.front.iter().flat_map(|front| front.parts()).chain([&self.bytes[self.consumed..]]) {
-            let count = write(part)?;
-            taken += count;
-            if count < part.len() {
-                return Ok(taken);
-            }
+    pub(super) fn write<E>(&mut self, write: &mut impl FnMut([&[u8]; 3]) -> Result<usize, E>) -> Result<usize, E> {
+        let [head, body] = self.front.as_ref().map(|front| front.parts()).unwrap_or_default();
+        let tail = &self.bytes[self.consumed..];
+        let mut taken = write([head, body, tail])?;
+        if taken < head.len() + body.len() + tail.len() {
+            return Ok(taken);
         }
 
         // Watch events stay shared for as long as the socket is full.
         if self.has_shared() {
             let start = self.bytes.len();
-            taken += write(&self.end()[start..])?;
+            taken += write([&[], &[], &self.end()[start..]])?;
         }
         Ok(taken)
     }
@@ -196,12 +212,12 @@ mod tests {
         for room in 0..=all.len() {
             let mut buffer = Buffer::default();
             buffer.end().extend_from_slice(b"headbody");
-            buffer.share_reply(Arc::from(&b"body"[..]));
+            buffer.share_reply(4..8, Arc::from(&b"body"[..]));
             buffer.end().extend_from_slice(b"tail");
 
             let mut sent = vec![0; room];
             let mut socket = &mut sent[..];
-            assert_eq!(buffer.write(&mut |part| std::io::Write::write(&mut socket, part)).unwrap(), room);
+            assert_eq!(buffer.write(&mut |parts| std::io::Write::write(&mut socket, &parts.concat())).unwrap(), room);
             buffer.consume(room);
             assert_eq!((buffer.len(), buffer.has_shared_reply()), (all.len() - room, room < 8));
 
@@ -220,6 +236,27 @@ mod tests {
         assert_eq!((buffer.len(), buffer.bytes.capacity()), (12, 0));
         buffer.end().extend_from_slice(b"own");
         assert_eq!((buffer.waiting(), Arc::strong_count(&frame)), (&b"sharedsharedown"[..], 1));
+    }
+
+    #[test]
+    fn a_long_frame_is_allocated_once() {
+        let read = vec![7; 64 << 10];
+        let mut buffer = Buffer::default();
+        buffer.append_input(&read, 1_000_000);
+
+        let capacity = buffer.bytes.capacity();
+        while buffer.len() < 1_000_000 {
+            buffer.consume(0);
+            buffer.append_input(&read, 1_000_000);
+        }
+        assert_eq!(buffer.bytes.capacity(), capacity);
+    }
+
+    #[test]
+    fn bounded_a_mere_length_allocates_no_frame() {
+        let mut buffer = Buffer::default();
+        buffer.append_input(&[7; 100], 1_000_000);
+        assert!(buffer.bytes.capacity() <= KEEP);
     }
 
     #[test]

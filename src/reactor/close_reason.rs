@@ -1,5 +1,19 @@
 //! The table of reasons for which the server closes a client connection. No other module may spell a reason's label.
 //! The reactor records the first reason of each connection, and `server::driver::closes` logs and counts it.
+//!
+//! Most reasons close a connection at once. These allow a wait first:
+//!
+//! - A member that loses its leader *holds* its connections through the election (`member::hold`). `NoLeader` closes
+//!   one of them when its session could expire, unless its lease has run out first. It closes all if holding is
+//!   disabled, or if for `syncLimit` the member has lagged, had a stalled log, or failed to join the serving members.
+//! - During a hold, `SnapshotSync` applies if the member needs a SNAP sync, or if over 32 MiB of replies and events wait.
+//!   `OutcomeUnknown` applies if the new history cannot show what became of a request, as when the member returns to the
+//!   same epoch with an unanswered write.
+//! - A *lease* is the leader's confirmation that a session cannot expire yet (`member::lease`). When the last one is 30 %
+//!   of the session timeout old, replies are withheld. At 60 %, `LeaseRanOut` lets the client move to another member.
+//! - `IdleTimeout` applies after `nio.sessionlessCnxnTimeout` without a session. With a session, it applies after twice
+//!   the longer of that and the session timeout, so the session normally expires first.
+//! - `UnreadReplies` and `IncompleteRequest` apply only if a stalled client holds memory that other clients need.
 
 use tracing::Level;
 

@@ -12,14 +12,13 @@ use super::oversize::Oversize;
 use super::queue::RequestQueue;
 use super::receipts::Receipts;
 use super::send_queue::SendSlot;
-use super::{CloseReason, Number};
+use super::{ByNumber, CloseReason, Number};
 use crate::security::auth::sasl::Exchange;
 use crate::state::engine::Touch;
 use crate::telemetry::talkers::Tally;
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{OpCode, Zxid};
-use hashbrown::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -223,29 +222,30 @@ impl Connection {
 /// The connections of a reactor. A number is never reused, so a late reply cannot reach another client.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
-    by_number: HashMap<Number, Connection>,
+    /// Boxed, because up to half of the table is empty, and growing it moves every entry.
+    by_number: ByNumber<Box<Connection>>,
     last_number: Number,
 }
 
 impl Connections {
     pub(super) fn insert(&mut self, connection: Connection) -> Number {
         self.last_number += 1;
-        self.by_number.insert(self.last_number, connection);
+        self.by_number.insert(self.last_number, Box::new(connection));
         self.last_number
     }
 
     pub(super) fn remove(&mut self, number: Number) -> Option<Connection> {
-        self.by_number.remove(&number)
+        self.by_number.remove(number).map(|connection| *connection)
     }
 
     #[inline]
     pub(super) fn get(&self, number: Number) -> Option<&Connection> {
-        self.by_number.get(&number)
+        self.by_number.get(number).map(Box::as_ref)
     }
 
     #[inline]
     pub(super) fn get_mut(&mut self, number: Number) -> Option<&mut Connection> {
-        self.by_number.get_mut(&number)
+        self.by_number.get_mut(number).map(Box::as_mut)
     }
 
     /// The connection, unless it is closed or closing.
@@ -255,10 +255,10 @@ impl Connections {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Number, &Connection)> {
-        self.by_number.iter().map(|(number, connection)| (*number, connection))
+        self.by_number.iter().map(|(number, connection)| (number, &**connection))
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (Number, &mut Connection)> {
-        self.by_number.iter_mut().map(|(number, connection)| (*number, connection))
+        self.by_number.iter_mut().map(|(number, connection)| (number, &mut **connection))
     }
 }

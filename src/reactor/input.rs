@@ -140,7 +140,7 @@ impl Reactor {
             // connection would wait for one batch of removals.
             None => {
                 self.watches.remove_closed(ITERATION_WORK);
-                self.flush_withheld(turn);
+                self.flush_withheld(now_ms, turn);
             }
         }
         if is_late {
@@ -249,9 +249,12 @@ impl Reactor {
         let mut input = self.limits.take_input(connection);
         if input.is_empty() {
             let used = self.process_frames(tree, number, bytes, load, now_ms, turn);
-            input.end().extend_from_slice(&bytes[used..]);
+            if used < bytes.len() {
+                let frame_bytes = self.connections.get(number).map_or(0, |it| it.usage.frame_reserved());
+                input.append_input(&bytes[used..], frame_bytes);
+            }
         } else {
-            input.end().extend_from_slice(bytes);
+            input.append_input(bytes, connection.usage.frame_reserved());
             let used = self.process_frames(tree, number, input.waiting(), load, now_ms, turn);
             input.consume(used);
         }

@@ -25,7 +25,7 @@ impl Withheld {
 }
 
 impl Reactor {
-    /// Whether the driver may write to a connection's socket now. If not, the connection is flushed again whenever the
+    /// Whether the driver may write to a connection's socket now. If not, the connection is checked again whenever the
     /// reactor is woken.
     #[inline]
     pub(crate) fn may_send(&mut self, number: Number, now_ms: impl FnOnce() -> i64) -> bool {
@@ -63,8 +63,19 @@ impl Reactor {
         }
     }
 
-    pub(super) fn flush_withheld(&mut self, turn: &mut Turn) {
-        self.withheld.connections.retain(|number| self.connections.get(*number).is_some());
-        turn.flush.extend(&self.withheld.connections);
+    /// Has the driver retry the withheld output. A scheduling driver wakes a task for each retry, so it gets only the
+    /// connections that can proceed: thousands of futile wake-ups in each iteration would starve all others.
+    pub(super) fn flush_withheld(&mut self, now_ms: i64, turn: &mut Turn) {
+        let is_paused = self.mode.is_paused();
+
+        self.withheld.connections.retain(|number| {
+            let Some(connection) = self.connections.get(*number) else { return false };
+            let must_wait = self.is_scheduled
+                && matches!(&connection.state, State::Open { touch, .. } if is_paused || !touch.is_leased(now_ms));
+            if !must_wait {
+                turn.flush.push(*number);
+            }
+            true
+        });
     }
 }

@@ -9,11 +9,13 @@
 use super::client_log::Topic;
 use super::connection::{Connection, State};
 use super::pool::{Backlog, Pool};
-use super::shared_replies::{Share, SharedReplies};
+use super::shared_replies::{Body, Share, SharedReplies, Splice};
+use super::watches::TABLE_BYTES_MAX;
 use super::work::{HEAVY_MS, HEAVY_WORK};
 use super::{Buffer, CloseReason, Number, Reactor, Turn};
 use super::{EVENTS_MAX, EVENTS_OF_ALL_MAX, INPUT_MAX, INPUT_OF_ALL_MAX, LANE_BYTES_MAX, OUTPUT_SOFT_MAX};
 use crate::policy::guard::Shortage;
+use std::ops::Range;
 
 /// The pool for large unsent replies, for the whole server. Large requests have a pool of the same size.
 pub(crate) const POOL_BYTES: usize = 16 << 20;
@@ -44,7 +46,7 @@ const CARRIED_BYTES_MAX: usize = 256 << 10;
 const TIGHT_OUTPUT: usize = 8 << 10;
 /// Replaces [`LANE_BYTES_MAX`] and the size of a socket read while unprocessed requests take half of their pool.
 pub(super) const TIGHT_INPUT: usize = 8 << 10;
-/// The memory for the watches of one connection: about two million watches with short paths.
+/// The memory for the watches of one connection: about four million watches with short paths.
 const WATCH_BYTES_MAX: usize = 512 << 20;
 /// The capacity, in entries, that `Watches::journal` keeps after it is emptied.
 const JOURNAL_KEPT: usize = 1_024;
@@ -224,13 +226,25 @@ impl Limits {
         if !self.is_output_tight() {
             return;
         }
+
+        let output = connection.output.end();
+        let range = output.len() - size + REPLY_HEADER..output.len();
+        if let Some(body) = self.shared_replies.find_or_copy(&output[range.clone()]) {
+            self.put_shared(connection, range, body);
+        }
+    }
+
+    pub(super) fn splice(&self) -> Splice<'_> {
+        Splice { replies: &self.shared_replies, omitted: None.into() }
+    }
+
+    /// Replaces a range of [`Buffer::end`] of a connection's output with a shared body.
+    pub(super) fn put_shared(&mut self, connection: &mut Connection, range: Range<usize>, body: Body) {
         self.release_share(connection);
 
-        let body = &connection.output.waiting()[connection.output.len() - size + REPLY_HEADER..];
-        if let Some((share, body)) = self.shared_replies.acquire(body, &mut self.pools[Resource::Output as usize]) {
-            connection.usage.shared_reply = Some(share);
-            connection.output.share_reply(body);
-        }
+        let pool = &mut self.pools[Resource::Output as usize];
+        connection.usage.shared_reply = Some(self.shared_replies.acquire(&body, pool));
+        connection.output.share_reply(range, body.bytes);
     }
 
     /// Releases a shared reply that has left the connection's output.
@@ -483,19 +497,21 @@ impl Reactor {
             connection.usage.consume_grant();
         }
         self.limits.account(connection);
-        if self.watches.take_grown() {
-            self.limit_watches(now_ms, turn);
+        if let Some(grown_bytes) = self.watches.take_grown() {
+            self.limit_watches(grown_bytes, now_ms, turn);
         }
     }
 
     /// All watches together may take half of the memory. Those of one connection may take a quarter, and an eighth once
-    /// the memory budget is used up.
-    pub(super) fn limit_watches(&mut self, now_ms: i64, turn: &mut Turn) {
+    /// the memory budget is used up. The connections are searched only if the total or `suspect_bytes`, the most that one
+    /// of them may have reached, is above its limit.
+    pub(super) fn limit_watches(&mut self, suspect_bytes: usize, now_ms: i64, turn: &mut Turn) {
         let Limits { memory, reactors, other_watches, .. } = self.limits;
         let is_short = self.settings.budget.shortages().any(|shortage| shortage == Shortage::Memory);
         let of_one = WATCH_BYTES_MAX.min(memory / if is_short { 8 } else { 4 });
-        let of_all = (memory / 2).saturating_sub(other_watches).max(memory / 2 / reactors);
-        while self.watches.bytes() > of_one.min(of_all)
+        let of_all = (memory / 2).saturating_sub(other_watches).max(memory / 2 / reactors).min(TABLE_BYTES_MAX);
+
+        while (suspect_bytes > of_one || self.watches.bytes() > of_all)
             && let Some(largest) = self.watches.largest()
             && (self.watches.bytes() > of_all || self.watches.bytes_of(largest) > of_one)
         {

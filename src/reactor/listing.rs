@@ -5,6 +5,7 @@
 use crate::state::tree::{Node, NodeId, Tree};
 use crate::wire::jute::{put_bytes, put_length};
 use hashbrown::HashMap;
+use std::sync::Arc;
 
 /// Shorter lists are not cached, because encoding them is as fast as a lookup.
 const CHILDREN_MIN: usize = 32;
@@ -19,10 +20,18 @@ struct State {
     children: usize,
 }
 
+impl State {
+    fn of(node: &Node) -> Self {
+        let stat = &node.stat;
+        State { czxid: stat.czxid, pzxid: stat.pzxid, cversion: stat.cversion, children: node.children().len() }
+    }
+}
+
 /// Encoded lists of children.
 #[derive(Debug, Default)]
 pub struct Listings {
-    lists: HashMap<NodeId, (State, Box<[u8]>)>,
+    /// The names with their lengths, without the count in front.
+    lists: HashMap<NodeId, (State, Arc<[u8]>)>,
     bytes: usize,
     /// The number of cache hits.
     pub found: u64,
@@ -31,32 +40,42 @@ pub struct Listings {
 impl Listings {
     /// Appends the list of a node's children.
     pub fn put(&mut self, tree: &Tree, id: NodeId, node: &Node, out: &mut Vec<u8>) {
-        let children = node.children().len();
-        if children < CHILDREN_MIN {
-            return put_children(tree, node, out);
-        }
-        let stat = &node.stat;
-        let state = State { czxid: stat.czxid, pzxid: stat.pzxid, cversion: stat.cversion, children };
-        if let Some((cached, bytes)) = self.lists.get(&id)
-            && *cached == state
-        {
+        if let Some(names) = self.cached(id, node) {
+            put_length(out, node.children().len());
+            out.extend_from_slice(names);
             self.found += 1;
-            return out.extend_from_slice(bytes);
+            return;
         }
-        let start = out.len();
+
+        let start = out.len() + size_of::<i32>();
         put_children(tree, node, out);
+        if node.children().len() >= CHILDREN_MIN {
+            self.insert(id, node, &out[start..]);
+        }
+    }
+
+    /// The encoded names of a node's children, if they are cached. Counts no hit.
+    pub(super) fn cached(&self, id: NodeId, node: &Node) -> Option<&Arc<[u8]>> {
+        if node.children().len() < CHILDREN_MIN {
+            return None;
+        }
+        self.lists.get(&id).filter(|(state, _)| *state == State::of(node)).map(|(_, names)| names)
+    }
+
+    fn insert(&mut self, id: NodeId, node: &Node, names: &[u8]) {
         if let Some((_, old)) = self.lists.remove(&id) {
             self.bytes -= old.len();
         }
-        if out.len() - start > BYTES_MAX {
+        if names.len() > BYTES_MAX {
             return;
         }
-        let bytes: Box<[u8]> = out[start..].into();
-        if self.bytes + bytes.len() > BYTES_MAX {
-            (self.lists, self.bytes) = (HashMap::new(), 0);
+
+        if self.bytes + names.len() > BYTES_MAX {
+            self.lists = HashMap::new();
+            self.bytes = 0;
         }
-        self.bytes += bytes.len();
-        self.lists.insert(id, (state, bytes));
+        self.bytes += names.len();
+        self.lists.insert(id, (State::of(node), names.into()));
     }
 }
 

@@ -89,7 +89,11 @@ impl Reactor {
         };
         let (zxid_floor, batch) =
             (connection.handshake.zxid_floor(), Some((batch, connection.queue.set_watches_cursor())));
-        let limits = ReadLimits { reply_max, zxid_floor, batch, multi_read, dialect, discovered };
+        // `keeper::Framing` rewrites the output.
+        let may_share = self.is_scheduled && connection.framing.is_none();
+        let splice = may_share.then(|| self.limits.splice());
+        let limits =
+            ReadLimits { reply_max, zxid_floor, batch, multi_read, dialect, discovered, splice: splice.as_ref() };
         let (policy, out) = (&self.settings.policy, connection.output.end());
         if !is_last && out.capacity() <= buffer::KEEP {
             out.reserve(PIPELINED_OUTPUT);
@@ -116,7 +120,13 @@ impl Reactor {
             self.actions = actions;
             return false;
         }
-        keeper::count_namespaces(dialect, &mut self.readings, &request, answer);
+
+        let omitted = splice.and_then(|splice| splice.omitted.into_inner());
+        let size = answer.len() + omitted.as_ref().map_or(0, |(_, body)| body.bytes.len());
+        match omitted {
+            Some(_) => statistics::count_single_read(&mut self.readings, &request, answer, size),
+            None => keeper::count_namespaces(dialect, &mut self.readings, &request, answer),
+        }
         if op == OpCode::GET_CHILDREN2 && statistics::is_success(answer) {
             let found = listings.found > found_before;
             self.readings.add(if found { CACHE_HITS } else { CACHE_MISSES }, 1);
@@ -125,7 +135,7 @@ impl Reactor {
             self.work.count_read();
             self.readings.record(metrics::READ_COMMITPROC_TIME_MS, now_ms - since_ms);
         }
-        let (size, path) = (answer.len(), || path_of(op, body));
+        let path = || path_of(op, body);
         let latency = connection.replied(op, xid, tree.zxid().0, since_ms, now_ms);
         self.stats.count(latency);
         self.talkers.read_executed(number, connection, op, body, size);
@@ -133,7 +143,10 @@ impl Reactor {
             self.log.slow.check_latency(&self.settings, connection, op, xid, path(), latency, now_ms);
             self.log.slow.read(number, op, xid, path(), size);
         }
-        if size > 0 {
+        if omitted.is_some() {
+            statistics::count_operation(&mut self.readings, op);
+            statistics::count_reply(&mut self.readings, &mut self.stats, op, size, latency, now_ms);
+        } else if size > 0 {
             let answer = &connection.output.waiting()[start..];
             statistics::count_read_output(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
         }
@@ -141,8 +154,9 @@ impl Reactor {
             self.log.large_replies.check(connection, Some(op), size, path, now_ms);
             connection.usage.consume_grant();
             connection.activity.mark_progress();
-            // `keeper::Framing` rewrites the output.
-            if self.is_scheduled && connection.framing.is_none() && size <= keeper::ORDINARY_BYTES_MAX {
+            if let Some((at, body)) = omitted {
+                self.limits.put_shared(connection, at..at, body);
+            } else if may_share && size <= keeper::ORDINARY_BYTES_MAX {
                 self.limits.share_reply(connection, size);
             }
         }

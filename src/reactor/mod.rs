@@ -14,6 +14,7 @@ mod activity;
 mod admission;
 mod auditing;
 mod buffer;
+mod by_number;
 mod catch_up;
 mod client_log;
 mod close_reason;
@@ -54,8 +55,6 @@ mod slow;
 mod statistics;
 mod sweep;
 mod top_talkers;
-mod watched_paths;
-mod watchers;
 mod watches;
 mod work;
 
@@ -70,6 +69,7 @@ pub use reply::put_write_reply;
 pub use statistics::{ReactorStats, Sizes, count_namespace};
 pub use watches::{Number, WatchKind, WatcherType, Watches};
 
+pub(crate) use by_number::ByNumber;
 pub(crate) use catch_up::CatchUps;
 pub(crate) use close_reason::CloseReason;
 pub(crate) use exclusions::Bar;
@@ -78,7 +78,7 @@ pub(crate) use limits::{POOL_BYTES, WRITE_WORK_MAX};
 pub(crate) use linearizable::Linearizable;
 pub(crate) use read::MultiReadLimits;
 pub(crate) use reload::LiveSettings;
-pub(crate) use watched_paths::{WATCH_SHARDS, watch_shard};
+pub(crate) use watches::{WATCH_SHARDS, watch_shard};
 pub(crate) use work::ITERATION_WORK;
 
 use crate::policy::guard::{Budget, LimitHits, PrefixRates, Rates};

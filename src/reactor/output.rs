@@ -19,6 +19,11 @@ impl Buffer {
 }
 
 impl Connection {
+    /// Whether the output has a large reply that other connections may hold too.
+    pub(crate) fn has_shared_reply(&self) -> bool {
+        self.output.has_shared_reply()
+    }
+
     /// Appends a reply that has only a header, and returns its length. Its zxid is raised to `Handshake::zxid_floor`.
     pub(super) fn reply(&mut self, xid: i32, zxid: i64, error: ErrorCode) -> usize {
         self.output.reply(xid, zxid.max(self.handshake.zxid_floor()), error)
@@ -51,12 +56,13 @@ impl Reactor {
         Some(output)
     }
 
-    /// Like [`Reactor::output`], without copying a shared reply. Passes the output to `write` in parts, at least once,
-    /// until that takes less than it is offered. Returns the bytes taken. After an error, the output is dropped.
+    /// Like [`Reactor::output`], without copying a shared reply. Passes the output to `write` as the parts of a
+    /// vectored write, at least once, until that takes less than it is offered. Returns the bytes taken. After an error,
+    /// the output is dropped.
     pub(crate) fn write_output<E>(
         &mut self,
         number: Number,
-        mut write: impl FnMut(&[u8]) -> Result<usize, E>,
+        mut write: impl FnMut([&[u8]; 3]) -> Result<usize, E>,
     ) -> Result<usize, E> {
         let Some(Connection { output, framing, .. }) = self.connections.get_mut(number) else { return Ok(0) };
         if let Some(framing) = framing {

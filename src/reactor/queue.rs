@@ -289,6 +289,13 @@ impl RequestQueue {
         self.entries.into_iter().filter_map(|entry| if let Entry::Write(write) = entry { Some(write) } else { None })
     }
 
+    /// Frees the capacity of an empty queue. Many clients pipeline requests only when they start.
+    pub(super) fn trim(&mut self) {
+        if self.entries.is_empty() {
+            self.entries.shrink_to_fit();
+        }
+    }
+
     fn after_removal(&mut self) {
         if self.entries.is_empty() {
             let totals = (self.writes_in_flight, self.write_work, self.read_bytes);

@@ -3,11 +3,13 @@
 //! are submitted with a later write (see `queue.rs`), run the same code.
 
 mod keeper;
+mod spliced;
 
 use super::catch_up::{Batch, End};
 use super::keeper::Dialect;
 use super::listing::Listings;
 use super::set_watches::{Cursor, is_set_watches};
+use super::shared_replies::Splice;
 use super::watches::{WatchKind, WatcherType};
 use super::work::{ITERATION_WORK, NODE_WORK};
 use crate::security::auth::{self, Policy, Verdicts};
@@ -161,6 +163,8 @@ pub(super) struct ReadLimits<'a> {
     pub dialect: Dialect,
     /// For a getData below `/keeper`: the data, which is not in the tree.
     pub discovered: Option<&'a [u8]>,
+    /// Set if the connection can send a shared reply.
+    pub splice: Option<&'a Splice<'a>>,
 }
 
 impl ReadLimits<'_> {
@@ -172,6 +176,7 @@ impl ReadLimits<'_> {
             multi_read: MultiReadLimits::DEFAULT,
             dialect: Dialect::Stock,
             discovered: None,
+            splice: None,
         }
     }
 }
@@ -212,10 +217,12 @@ pub(super) fn execute_within(
         multi_read: limits.multi_read,
         dialect: limits.dialect,
         discovered: limits.discovered,
+        splice: limits.splice,
+        omitted_bytes: Cell::new(0),
         nodes: Cell::new(0),
     };
     let restored = if is_set_watches { read.set_watches(limits, out, actions) } else { Ok(true) };
-    let work = |out: &[u8]| out.len() - start + read.nodes.get() * NODE_WORK;
+    let work = |out: &[u8]| out.len() - start + read.omitted_bytes.get() + read.nodes.get() * NODE_WORK;
     if matches!(restored, Ok(false)) {
         return (Progress::Partial, work(out));
     }
@@ -246,7 +253,7 @@ pub(super) fn execute_within(
         }
         out[body_at - 4..body_at].copy_from_slice(&error.0.to_be_bytes());
     }
-    end_reply(out, frame);
+    end_spliced_reply(out, frame, read.omitted_bytes.get());
     (Progress::Done, work)
 }
 
@@ -260,7 +267,11 @@ pub fn begin_reply(out: &mut Vec<u8>, xid: i32, zxid: i64, err: ErrorCode) -> us
 
 /// Fills in the length of a frame.
 pub fn end_reply(out: &mut [u8], frame: usize) {
-    let length = (out.len() - frame - 4) as u32;
+    end_spliced_reply(out, frame, 0);
+}
+
+fn end_spliced_reply(out: &mut [u8], frame: usize, omitted_bytes: usize) {
+    let length = (out.len() + omitted_bytes - frame - 4) as u32;
     out[frame..frame + 4].copy_from_slice(&length.to_be_bytes());
 }
 
@@ -301,6 +312,8 @@ struct Read<'r, 'a> {
     multi_read: MultiReadLimits,
     dialect: Dialect,
     discovered: Option<&'r [u8]>,
+    splice: Option<&'r Splice<'r>>,
+    omitted_bytes: Cell<usize>,
     /// Nodes and ACL entries visited.
     nodes: Cell<usize>,
 }
@@ -439,8 +452,7 @@ impl<'a> Read<'_, 'a> {
                 let PathWatchRequest { path, watch } = self.decode()?;
                 let path = path.ok_or(Failure::Decode)?;
                 let (_, node) = self.readable(&path)?;
-                self.fits(node.data_len())?;
-                self.put_data(node, out);
+                self.splice_data(node, out)?;
                 if watch {
                     actions.push(WatchAction::Add(path.as_ref().into(), WatchKind::Data));
                 }
@@ -450,7 +462,7 @@ impl<'a> Read<'_, 'a> {
                 let PathWatchRequest { path, watch } = self.decode()?;
                 let path = path.ok_or(Failure::Decode)?;
                 let (id, node) = self.readable(&path)?;
-                self.put_children(id, listings, out)?;
+                self.splice_children(id, listings, out)?;
                 if op == OpCode::GET_CHILDREN2 {
                     self.tree.stat(node).encode(out);
                 }

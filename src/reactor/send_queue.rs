@@ -101,5 +101,6 @@ impl Reactor {
             }
             turn.flush.push(number);
         }
+        self.work.add_to_total(work);
     }
 }

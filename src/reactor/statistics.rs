@@ -236,11 +236,16 @@ pub fn count_namespace(readings: &mut Readings, request: &ReadRequest<'_>, reply
         debug_assert!(parts.is_ok(), "the reply does not match the multiRead");
         return;
     }
+    count_single_read(readings, request, reply, reply.len());
+}
+
+/// As [`count_namespace`], for a successful read of one znode. `reply` may be only the start of a frame of `size` bytes.
+pub(super) fn count_single_read(readings: &mut Readings, request: &ReadRequest<'_>, reply: &[u8], size: usize) {
     let Some(path) = path_of(request.body) else { return };
     let number = || reply.get(HEADER..HEADER + 4).and_then(|bytes| bytes.try_into().ok()).map_or(0, i32::from_be_bytes);
     let names = |behind: usize| {
         let count = usize::try_from(number()).unwrap_or(0);
-        reply.len().saturating_sub(HEADER + 4 + 4 * count + behind)
+        size.saturating_sub(HEADER + 4 + 4 * count + behind)
     };
     let bytes = match request.op {
         OpCode::GET_DATA => usize::try_from(number()).unwrap_or(0),

@@ -6,7 +6,7 @@ use super::connection::{Connection, State};
 use super::keeper::HugeReply;
 use super::limits::Resource;
 use super::work::HEAVY_MS;
-use super::{Reactor, Turn};
+use super::{Number, Reactor, Turn};
 use crate::state::engine::Touch;
 
 /// The checks in the shortest session timeout. A ping may need three of them to be answered, and kazoo allows a third of
@@ -54,6 +54,13 @@ impl Reactor {
         (i64::from(self.settings.min_session_timeout_ms) / SWEEPS_PER_TIMEOUT).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS)
     }
 
+    /// Lets a connection pass the next check for stalled clients.
+    pub(crate) fn excuse_stall(&mut self, number: Number) {
+        if let Some(connection) = self.connections.get_mut(number) {
+            connection.activity.mark_progress();
+        }
+    }
+
     /// Checks all connections. It may answer pings, so it follows [`Reactor::run`], which has applied any pause or close
     /// (F1). `other_watches` is the memory for the watches of the other reactors.
     pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
@@ -76,17 +83,20 @@ impl Reactor {
                 connection.activity.mark_heavy(now_ms + 2 * HEAVY_MS);
             }
 
+            connection.queue.trim();
+
+            let is_withheld = self.withheld.contains(number);
             let waits = connection.waits_for_server();
-            if waits || self.withheld.contains(number) {
+            if waits || is_withheld {
                 connection.activity.mark_progress();
                 queued_input += self.limits.counted(connection, Resource::Input);
             }
-            let is_overdue = !self.withheld.contains(number) && connection.huge_reply.is_overdue(timeout_ms, now_ms);
+            let is_overdue = !is_withheld && connection.huge_reply.is_overdue(timeout_ms, now_ms);
             if connection.activity.check_stalled(timeout_ms, now_ms) || is_overdue {
                 stalled.extend(self.limits.blocks_others(connection).map(|reason| (number, reason)));
             }
 
-            let waits_for_lease = self.withheld.contains(number) && !connection.has_missed_ping(now_ms);
+            let waits_for_lease = is_withheld && !connection.has_missed_ping(now_ms);
             let waited_ms = connection.activity.check_waiting(waits && !connection.is_disconnected, now_ms);
             if waited_ms.is_some() && connection.is_held_up(is_paused) {
                 connection.excuse_silence(connection.listens_for_pings(&self.limits), now_ms);
@@ -116,6 +126,6 @@ impl Reactor {
 
         self.limits.extend_pools(queued_input);
         self.limits.other_watches = other_watches;
-        self.limit_watches(now_ms, turn);
+        self.limit_watches(self.watches.bytes(), now_ms, turn);
     }
 }

@@ -49,7 +49,7 @@ const IDENTITY_BYTES_FREE: usize = 256;
 pub(super) struct WorkMeter {
     used: usize,
     budget: usize,
-    /// The work that was charged to connections in all iterations. It wraps around.
+    /// The work of all iterations. It wraps around.
     total: usize,
     /// Reads whose processing time has not been recorded yet.
     reads: u32,
@@ -86,8 +86,13 @@ impl WorkMeter {
     /// Returns the work since [`WorkMeter::used`] was `before`, and adds it to the total.
     pub(super) fn charge_since(&mut self, before: usize) -> usize {
         let work = self.used - before;
-        self.total = self.total.wrapping_add(work);
+        self.add_to_total(work);
         work
+    }
+
+    /// Counts work that uses none of the budget.
+    pub(super) fn add_to_total(&mut self, work: usize) {
+        self.total = self.total.wrapping_add(work);
     }
 
     pub(super) fn total(&self) -> usize {

@@ -4,7 +4,9 @@
 use super::admin::http::serve_probes;
 use super::net::addresses::bind;
 use super::net::limits::Connections;
-use super::{ServerError, clients, disk_threads, thread};
+use super::net::named_port::NamedPort;
+use super::threads::{Group, JOIN_TIMEOUT, task_thread};
+use super::{ServerError, clients, disk_threads};
 use crate::config::Config;
 use crate::os::systemd;
 use crate::survey::{DiskSpace, NOT_SERVING, REPORT_REQUEST, Report};
@@ -12,10 +14,8 @@ use crate::telemetry::admin::version;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::oneshot;
 use tokio_rustls::TlsAcceptor;
 
 const REASON: &str = "the disk is full; the server starts again by itself when there is free space";
@@ -24,8 +24,6 @@ const CONNECTIONS_MAX: usize = 128;
 const CONNECTIONS_OF_ADDRESS_MAX: usize = 32;
 /// How long a connection to a client port may last.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after a failed accept.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// To be called before a start. After [`start_over`](super::start_over)
 /// for a full disk, blocks until a start is worth trying.
@@ -42,33 +40,29 @@ fn warn(error: ServerError) {
 }
 
 /// Holds the admin port and the client ports. They are free when it has been dropped.
-struct Responder(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+struct Responder(Arc<Group>);
 
 impl Responder {
     fn start(config: &Config) -> Result<Responder, ServerError> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| ServerError::System { what: "runtime", error })?;
-        let (config, (stop, stopped)) = (Arc::new(config.clone()), oneshot::channel());
-        let (plain, secure) = (config.clone(), config.clone());
-        runtime.spawn(async move { serve_probes(&config, REASON).await.map_err(warn) });
-        runtime.spawn(
-            async move { serve(&plain, plain.client_port_address, plain.client_port, None).await.map_err(warn) },
-        );
-        runtime.spawn(async move { serve_tls(&secure).await.map_err(warn) });
-        let serving = thread("full-disk".into(), move || {
-            let _ = runtime.block_on(stopped);
-            runtime.shutdown_background();
-        })?;
-        Ok(Responder(Some((stop, serving))))
+        let config = Arc::new(config.clone());
+        let serving = async move {
+            tokio::join!(
+                async { serve_probes(&config, REASON).await.map_err(warn) },
+                async { serve(&config, config.client_port_address, config.client_port, None).await.map_err(warn) },
+                async { serve_tls(&config).await.map_err(warn) },
+            )
+        };
+
+        let responder = Responder(Arc::default());
+        let _entered = responder.0.enter();
+        task_thread("full-disk", serving).map(|()| responder)
     }
 }
 
 impl Drop for Responder {
     fn drop(&mut self) {
-        if let Some((stop, serving)) = self.0.take() {
-            drop(stop);
-            let _ = serving.join();
-        }
+        self.0.cancel(None);
+        self.0.join(JOIN_TIMEOUT);
     }
 }
 
@@ -87,27 +81,22 @@ async fn serve(
 ) -> Result<(), ServerError> {
     let Some(port) = port else { return Ok(()) };
     let address = SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port);
-    let listener = bind(address).and_then(|listener| {
-        listener.set_nonblocking(true)?;
-        tokio::net::TcpListener::from_std(listener)
-    });
+    let listener = bind(address).and_then(|listener| NamedPort::new(listener, "", bind));
     let listener = listener.map_err(|error| ServerError::Listen { address, error })?;
     let limits = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
-    loop {
-        let Ok((socket, peer)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
-            continue;
-        };
-        let Some(permit) = limits.admit(peer.ip()) else { continue };
-        let (config, tls) = (config.clone(), tls.clone());
-        tokio::spawn(tokio::time::timeout(EXCHANGE_TIMEOUT, async move {
-            let _permit = permit;
+
+    let exchange = |socket, _| {
+        let config = config.clone();
+        let tls = tls.clone();
+        tokio::time::timeout(EXCHANGE_TIMEOUT, async move {
             match tls {
                 Some(tls) => answer(tls.accept(socket).await?, &config).await,
                 None => answer(socket, &config).await,
             }
-        }));
-    }
+        })
+    };
+    listener.serve("client port", limits, exchange).await;
+    Ok(())
 }
 
 /// Answers only `srvr`, which every whitelist allows. A monitor that sends `ruok` must still raise its alarm.

@@ -1,8 +1,8 @@
 //! The server: threads, sockets and files around the pure member core and the reactors. `src/ARCHITECTURE.md` follows a
 //! request through them. Must not make protocol decisions, nor depend on the simulator or the commands.
 //!
-//! Each submodule depends only on those before it: `live`, `net`, `tls`, `disk_threads`, `peers`, `driver`, `admin`, `clients`.
-//! `start` connects them.
+//! Each submodule depends only on those before it: `threads`, `live`, `net`, `tls`, `disk_threads`, `peers`, `driver`,
+//! `admin`, `clients`. `start` connects them, and `stop` ends them.
 
 mod admin;
 mod clients;
@@ -10,6 +10,7 @@ mod disk_threads;
 mod driver;
 mod dry_run;
 mod full_disk;
+mod guard;
 mod live;
 mod net;
 mod pause_monitor;
@@ -18,35 +19,42 @@ mod preconditions;
 #[cfg(test)]
 mod sasl_tests;
 mod start;
+mod stop;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod tls;
 mod tree_lock;
 
 pub(crate) use crate::member::recovery_advice;
 pub use admin::http::AdminRefused;
-pub(crate) use disk_threads::restart::forbid_restart;
 pub use disk_threads::restart::start_over;
 pub(crate) use dry_run::{DataSummary, describe_choice, describe_dispute, dry_run_recovery, dry_run_settings};
 pub use full_disk::wait_for_space;
+pub use guard::ServerGuard;
 pub(crate) use tls::certificate_obstacles;
 
 use crate::config::{Config, ConfigFile, SystemProperties};
-use crate::disk::{Dirs, FolderLock, StoreError, owner};
+use crate::disk::{Dirs, StoreError, owner};
 use crate::os::clock::Clock;
 use crate::os::locked;
 use crate::telemetry::audit::{Operation, Result as AuditResult};
 use crate::telemetry::logging::CALLERS;
 use crate::telemetry::metrics::Provider;
-use admin::http::AdminServer;
 use disk_threads::audit_log::AuditLog;
-use disk_threads::lost_files::Rescue;
-use driver::Driver;
 use serde_json::json;
+use start::Started;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
+use stop::Resources;
+use threads::{Group, task_thread, thread};
+
+/// The `what` of the [`ServerError::System`] of a member that can bind none of its election addresses.
+const ELECTION_PORT: &str = "election port";
+/// The `what` of the [`ServerError::System`] of a thread that has failed after the start.
+const RUNNING_SERVER: &str = "server";
 
 /// An error that keeps a server from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
@@ -62,8 +70,8 @@ pub enum ServerError {
         /// The cause of the failure.
         error: io::Error,
     },
-    /// The operating system did not provide a resource, such as a thread or a runtime.
-    #[error("cannot set up the {what}: {error}")]
+    /// The operating system did not provide a resource, such as a thread or the election port, or a thread failed.
+    #[error("cannot {} the {what}: {error}", if *what == RUNNING_SERVER { "run" } else { "set up" })]
     System {
         /// The name of the resource.
         what: &'static str,
@@ -95,6 +103,15 @@ impl ServerError {
         ServerError::System { what: "SASL login", error: io::Error::other(why) }
     }
 
+    fn system(what: &'static str) -> impl Fn(io::Error) -> ServerError {
+        move |error| ServerError::System { what, error }
+    }
+
+    fn of_this_thread(why: impl std::fmt::Display) -> ServerError {
+        let text = format!("the thread {} has failed: {why}", std::thread::current().name().unwrap_or_default());
+        ServerError::System { what: RUNNING_SERVER, error: io::Error::other(text) }
+    }
+
     /// The exit code that Apache ZooKeeper uses for this kind of failure.
     pub fn exit_code(&self) -> i32 {
         match self {
@@ -103,23 +120,23 @@ impl ServerError {
             // A store may arrive after the start, so the service manager must try again.
             ServerError::Tls(_) => 1,
             ServerError::Admin(_) => 4,
+            // `ExitCode.UNABLE_TO_BIND_QUORUM_PORT`.
+            ServerError::System { what: ELECTION_PORT, .. } => 14,
             ServerError::Listen { .. } | ServerError::System { .. } | ServerError::AuditLog { .. } => 1,
         }
     }
 }
 
-/// A running server: standalone, or a member of an ensemble. If it is dropped, it goes on serving.
+/// A running server: standalone, or a member of an ensemble.
+///
+/// If it is dropped, it goes on serving and keeps its directories locked; [`Server::stop_on_drop`] changes that. It never
+/// ends or restarts the process: a fatal error stops the server, and [`Server::wait`] returns it.
 pub struct Server {
-    driver: Arc<Driver>,
-    address: SocketAddr,
-    log_thread: JoinHandle<Result<(), StoreError>>,
-    timer_thread: JoinHandle<()>,
-    admin: Option<AdminServer>,
-    metrics: Option<SocketAddr>,
-    /// Keeps other servers and offline tools from using the data directories. The log thread shares it, because a
-    /// dropped server goes on serving.
-    lock: Arc<Mutex<Option<FolderLock>>>,
-    rescue: Arc<Rescue>,
+    started: Started,
+    group: Arc<Group>,
+    supervisor: JoinHandle<()>,
+    #[cfg(test)]
+    driver: Arc<driver::Driver>,
 }
 
 /// Checks the server list, the quorum credentials and the HTTPS settings as [`Server::start`] does. Changes no file.
@@ -134,25 +151,44 @@ pub fn check(config: &Config) -> Result<(), ServerError> {
 }
 
 impl Server {
-    /// Loads the data, listens and serves. Returns once clients can connect.
+    /// Loads the data, listens and serves. Returns once clients can connect. A start that fails releases its ports,
+    /// threads and directories.
     pub fn start(config: &Config) -> Result<Server, ServerError> {
-        let started = Self::try_start(config);
+        let mut resources = Resources::default();
+        let entered = resources.group.enter();
+        let started = Self::try_start(config, &mut resources);
+        drop(entered);
+
+        let server = match started {
+            Ok(started) => Ok(Server {
+                started,
+                group: resources.group.clone(),
+                #[cfg(test)]
+                driver: resources.driver.clone().expect("the data is loaded"),
+                supervisor: resources.supervise()?,
+            }),
+            Err(error) => {
+                resources.release_after_failed_start();
+                Err(error)
+            }
+        };
+
         // Every configuration that a unit test sees refused must also be refused by `oxkeeper check`.
         #[cfg(test)]
-        dry_run::assert_dry_run_fails_too(config, started.as_ref().err());
-        started
+        dry_run::assert_dry_run_fails_too(config, server.as_ref().err());
+        server
     }
 
-    fn try_start(config: &Config) -> Result<Server, ServerError> {
+    fn try_start(config: &Config, resources: &mut Resources) -> Result<Started, ServerError> {
         let clock = Clock::default();
         check(config)?;
         owner::act_for_owners(&Dirs::new(&config.data_dir, Some(&config.data_log_dir)));
 
-        let mut audit = None;
-        let server = start::start(config, clock, &mut audit);
+        let server = start::start(config, clock, resources);
+        let audit = &mut resources.audit;
         // A refused start changes no file, but its event may go to the server's log.
         if audit.is_none() && config.audit_file.is_none() {
-            audit = AuditLog::open(config, clock)?.map(Arc::new);
+            *audit = AuditLog::open(config, clock)?.map(Arc::new);
         }
         if let Some(audit) = audit {
             let result = if server.is_ok() { AuditResult::Success } else { AuditResult::Failure };
@@ -165,7 +201,7 @@ impl Server {
     /// Lets `oxkeeper reload` read the files again. `config` is the configuration of the start, and `system` has the
     /// properties with which it was loaded. `oxkeeper reload --pid` reaches the first such server of a process.
     pub fn enable_reload(&self, config: &Config, system: &SystemProperties) {
-        let live = self.driver.live.clone();
+        let live = self.started.live.clone();
         live.enable(ConfigFile::new(config, system));
 
         let reload = move |user, is_forced: bool| {
@@ -174,50 +210,72 @@ impl Server {
             tracing::info!(target: CALLERS, command = "reload", arguments, caller, "running an admin command");
             live.reload(is_forced).map_or_else(|why| json!({ "error": why }), |report| json!(report)).to_string()
         };
-        if let Err(error) = crate::os::reload_socket::serve(reload) {
+
+        let _entered = self.group.enter();
+        let serving = crate::os::reload_socket::listen(reload).map_err(ServerError::system("reload socket"));
+        if let Err(error) = serving.and_then(|serving| task_thread("reload", serving)) {
             tracing::info!(%error, "oxkeeper reload reaches this server only through the admin port");
         }
     }
 
     /// The address of the admin server, if there is one.
     pub fn admin_address(&self) -> Option<SocketAddr> {
-        self.admin.as_ref().map(AdminServer::address)
+        self.started.admin_address
     }
 
     /// The address of the client port.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.started.address
     }
 
     /// The address of the Prometheus metrics port, if there is one.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
-        self.metrics
+        self.started.metrics_address
     }
 
     /// Rejects further writes, and returns when all accepted writes are on disk and, within one tick, committed.
-    /// Another server may then start on the same directories.
+    /// It waits like [`Server::wait`], so another server may then start on the same ports and directories.
     pub fn stop(self) -> Result<(), ServerError> {
-        self.rescue.request_stop();
+        self.closer()();
         self.wait()
     }
 
-    /// Blocks until the server has stopped, through [`Server::closer`] or because of a failure.
+    /// Returns a guard that stops the server when it is dropped.
+    pub fn stop_on_drop(self) -> ServerGuard {
+        ServerGuard(Some(self))
+    }
+
+    /// Blocks until the server has stopped, through [`Server::closer`] or because of a failure, and has released its
+    /// ports, threads and files, and last its directories.
+    ///
+    /// It waits for the disk without limit. A thread that still waits for a name server or another host after five
+    /// seconds is left to end by itself.
     pub fn wait(self) -> Result<(), ServerError> {
-        let Ok(ended) = self.log_thread.join() else { std::process::abort() };
-        self.driver.halt();
-        let Ok(()) = self.timer_thread.join() else { std::process::abort() };
-        let saved = self.rescue.save_if_lost(locked(&self.lock).take());
-        if let Some(audit) = &self.driver.audit {
-            audit.server(Operation::ServerStop, AuditResult::Invoked);
-            audit.flush();
-        }
-        Ok(saved.and(ended)?)
+        #[cfg(test)]
+        drop(self.driver);
+
+        self.supervisor.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        self.group.take_failure()
+    }
+
+    /// Like [`Server::wait`], for a program that exits next: returns as soon as the result is known, while the server
+    /// may still hold ports and directories.
+    pub fn wait_for_result(self) -> Result<(), ServerError> {
+        self.group.wait_until_cancelled();
+        self.group.take_failure()
     }
 
     /// Returns a function that stops the server from another thread, such as one that handles signals.
     pub fn closer(&self) -> impl Fn() + Send + Sync + 'static {
-        let rescue = self.rescue.clone();
-        move || rescue.request_stop()
+        let rescue = self.started.rescue.clone();
+        let group = Arc::downgrade(&self.group);
+
+        move || {
+            if let Some((rescue, group)) = rescue.upgrade().zip(group.upgrade()) {
+                let _entered = group.enter();
+                rescue.request_stop();
+            }
+        }
     }
 }
 
@@ -228,11 +286,4 @@ fn provider_of(config: &Config) -> Provider {
         Some("NullMetricsProvider") => Provider::None,
         _ => Provider::Default,
     }
-}
-
-fn thread<R: Send + 'static>(
-    name: String,
-    run: impl FnOnce() -> R + Send + 'static,
-) -> Result<JoinHandle<R>, ServerError> {
-    std::thread::Builder::new().name(name).spawn(run).map_err(|error| ServerError::System { what: "thread", error })
 }

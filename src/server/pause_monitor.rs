@@ -2,7 +2,7 @@
 //! reports; no timeout may depend on it.
 
 use super::disk_threads::disk_metrics::DiskMetrics;
-use super::{ServerError, thread};
+use super::{ServerError, thread, threads};
 use crate::config::Config;
 use crate::telemetry::metrics;
 use std::sync::Arc;
@@ -12,11 +12,7 @@ const CAUSES: &str =
     "the process or its host did not run; look for CPU throttling, swapping or a paused virtual machine";
 
 /// Starts the thread if it is enabled.
-pub(super) fn start(
-    config: &Config,
-    disk_metrics: Arc<DiskMetrics>,
-    is_closed: impl Fn() -> bool + Send + 'static,
-) -> Result<(), ServerError> {
+pub(super) fn start(config: &Config, disk_metrics: Arc<DiskMetrics>) -> Result<(), ServerError> {
     if !config.jvm_pause_monitor {
         return Ok(());
     }
@@ -24,8 +20,7 @@ pub(super) fn start(
     let (info_ms, warn_ms) = (config.jvm_pause_info_threshold_ms, config.jvm_pause_warn_threshold_ms);
     let run = move || {
         let mut woke = Instant::now();
-        while !is_closed() {
-            std::thread::sleep(sleep);
+        while threads::sleep(sleep) {
             let before = std::mem::replace(&mut woke, Instant::now());
             let pause_ms = (woke - before).saturating_sub(sleep).as_millis() as i64;
             disk_metrics.with(|readings| readings.record(metrics::JVM_PAUSE_TIME_MS, pause_ms));

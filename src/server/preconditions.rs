@@ -33,7 +33,7 @@ pub(super) fn reserve_ports(config: &Config) -> Result<Vec<Reservation>, ServerE
     let mut reserved = reserve_client_ports(config).or_else(|_| reserve_client_ports(&saved()))?;
     if let Some(me) = config.more.my_id.filter(|_| config.is_quorum()) {
         let election = peers::reserve_election_port(config, me);
-        reserved.extend(election.unwrap_or_else(|_| peers::await_election_port(&saved(), me)));
+        reserved.extend(election.or_else(|_| peers::await_election_port(&saved(), me))?);
     }
     Ok(reserved)
 }

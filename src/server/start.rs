@@ -12,7 +12,10 @@ use super::disk_threads::log_thread::Log;
 use super::disk_threads::lost_files::Rescue;
 use super::disk_threads::snapshots::Snapshotter;
 use super::driver::Driver;
-use super::{Server, ServerError, disk_threads, net, provider_of, thread};
+use super::live::Live;
+use super::stop::{LogThread, Resources};
+use super::threads::disk_thread;
+use super::{ServerError, disk_threads, locked, net, provider_of};
 use crate::config::{Config, REACTORS_MAX};
 use crate::consensus::membership::Membership;
 use crate::consensus::membership::startup::{self, Refusal};
@@ -25,9 +28,10 @@ use crate::security::auth::{Algorithm, Policy};
 use crate::security::logins;
 use crate::state::engine::{MemberRules, Rules};
 use crate::state::tree::Tree;
-use crate::wire::proto::path;
+use crate::wire::proto::{Zxid, path};
+use std::net::SocketAddr;
 use std::sync::atomic::AtomicI64;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 /// A server whose data is loaded. None of its threads runs yet, except perhaps one that writes a snapshot.
@@ -42,8 +46,19 @@ pub(super) struct Loaded {
     times: LoadTimes,
 }
 
-/// Opens `audit` once no other server can be using it, so that the caller can record the outcome.
-pub(super) fn start(config: &Config, clock: Clock, audit: &mut Option<Arc<AuditLog>>) -> Result<Server, ServerError> {
+/// The host program's view of a running server. It keeps no port, file or tree alive.
+pub(super) struct Started {
+    pub address: SocketAddr,
+    pub admin_address: Option<SocketAddr>,
+    pub metrics_address: Option<SocketAddr>,
+    pub live: Arc<Live>,
+    pub rescue: Weak<Rescue>,
+    #[cfg(test)]
+    pub runner: Weak<CommandRunner>,
+}
+
+/// Opens the audit log of `resources` once no other server can be using it, so that the caller can record the outcome.
+pub(super) fn start(config: &Config, clock: Clock, resources: &mut Resources) -> Result<Started, ServerError> {
     let config = &net::own_names::resolve(config);
     let started = Instant::now();
     let Security { policy, logins } = Security::load(config)?;
@@ -55,13 +70,17 @@ pub(super) fn start(config: &Config, clock: Clock, audit: &mut Option<Arc<AuditL
     let reserved_ports = super::preconditions::reserve_ports(config)?;
 
     disk_threads::autopurge::before_start(config, clock);
-    *audit = AuditLog::open(config, clock)?.map(Arc::new);
+    resources.audit = AuditLog::open(config, clock)?.map(Arc::new);
 
     memory_watch::warn_without_budget(config);
-    let lock = disk_threads::storage(config, clock).open(FolderLock::take)?;
+    *locked(&resources.lock) = Some(disk_threads::storage(config, clock).open(FolderLock::take)?);
     let Loaded { config, driver, log, snapshotter, disk_metrics, rescue, times } =
-        load(config, clock, &policy, audit.clone())?;
+        load(config, clock, &policy, resources.audit.clone())?;
+    resources.driver = Some(driver.clone());
     let (config, storage, zxid) = (&config, snapshotter.storage(), driver.tree.read(Tree::zxid));
+
+    // The load has emptied it, if it finished an interrupted save from memory.
+    let _ = std::fs::remove_dir(storage.rescue_staging());
 
     drop(reserved_ports);
     let ports = Ports::open(config)?;
@@ -72,29 +91,43 @@ pub(super) fn start(config: &Config, clock: Clock, audit: &mut Option<Arc<AuditL
     let budget = clients::budgets::start(config, storage.dirs(), driver.clone())?;
     let settings = clients::reactor_settings(config, storage.field_max(), (policy, logins), budget.clone(), &driver);
 
-    let (writing, (client_ports, moves)) = (log.clone(), net::port_moves::PortMoves::new(config));
-    let shared_lock = Arc::new(Mutex::new(None));
-    let held_lock = shared_lock.clone();
-    let log_thread = thread("log".into(), move || {
-        let _held = held_lock;
-        writing.run()
-    })?;
-    let timer_thread = driver.start(log.clone(), snapshotter.clone(), disk_metrics.clone(), client_ports)?;
+    let (client_ports, moves) = net::port_moves::PortMoves::new(config);
+    let timer = driver.start(&log, snapshotter.clone(), disk_metrics.clone(), client_ports)?;
+    let lock = resources.lock.clone();
+    let log_thread = LogThread { log: log.clone(), driver: driver.clone(), timer, rescue: rescue.clone(), lock };
+    disk_thread("log".into(), move || log_thread.run())?;
+
     ports.serve(config, settings, &driver, &runner, moves)?;
-    let metrics = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
+    let metrics_address = metrics_page.map(|page| scrape::start(page, monitor.clone())).transpose()?;
     disk_threads::autopurge::start(snapshotter.clone(), budget)?;
     rescue.start()?;
-    let closing = snapshotter.clone();
-    let is_closed = move || closing.is_closed();
-    super::pause_monitor::start(config, disk_metrics.clone(), is_closed.clone())?;
-    memory_watch::start(driver.budget.clone(), is_closed)?;
+    super::pause_monitor::start(config, disk_metrics.clone())?;
+    memory_watch::start(driver.budget.clone())?;
     inform_watchdog(driver.clone())?;
     disk_threads::scrubber::start(driver.clone(), log, snapshotter.clone(), disk_metrics.clone())?;
     if let Some(admin) = &admin {
         let (owners, digest, ensemble) = (storage.owner_rules(), config.digest_enabled, config.is_quorum());
-        let (driver, snapshotter) = (driver.clone(), snapshotter.clone());
+        let driver = driver.clone();
+        let runner = runner.clone();
         admin.set_running(Running { runner, driver, snapshotter, monitor, disk_metrics, owners, digest, ensemble });
     }
+
+    resources.group.take_failure()?;
+    log_ready(config, address, secure_address, zxid, started);
+
+    let admin_address = admin.as_ref().map(AdminServer::address);
+    Ok(Started {
+        address,
+        admin_address,
+        metrics_address,
+        live: driver.live.clone(),
+        rescue: Arc::downgrade(&rescue),
+        #[cfg(test)]
+        runner: Arc::downgrade(&runner),
+    })
+}
+
+fn log_ready(config: &Config, address: SocketAddr, secure_address: Option<SocketAddr>, zxid: Zxid, started: Instant) {
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         address = (address.port() > 0).then(|| tracing::field::display(address)),
@@ -104,10 +137,6 @@ pub(super) fn start(config: &Config, clock: Clock, audit: &mut Option<Arc<AuditL
         ms = started.elapsed().as_millis() as u64,
         "ready"
     );
-
-    // The lock is shared last, so that a failed start releases it.
-    *crate::os::locked(&shared_lock) = Some(lock);
-    Ok(Server { driver, address, log_thread, timer_thread, admin, metrics, lock: shared_lock, rescue })
 }
 
 /// The policy and logins with which clients are authenticated and authorized.

@@ -3,6 +3,7 @@
 use super::*;
 use crate::client::{Client, CreateMode, Options};
 use crate::config::SystemProperties;
+use crate::disk::FolderLock;
 use crate::member::{Member, Mode};
 use crate::wire::proto::acl::Acl;
 use std::io::{Read, Write};
@@ -56,6 +57,19 @@ fn a_dropped_server_keeps_its_directories_locked_until_it_stops() {
 
     close();
     await_that("the lock is free", || FolderLock::take(&dirs).is_ok());
+}
+
+#[test]
+fn a_caught_panic_under_the_lock_of_the_core_ends_the_server() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = start(directory.path(), "");
+    let faulty = std::panic::AssertUnwindSafe(|| server.driver.member(|_| panic!("on purpose")));
+    assert!(std::panic::catch_unwind(faulty).is_err());
+
+    server.closer()();
+    await_that("the server ends", || server.group.is_cancelled());
+    assert!(server.wait().unwrap_err().to_string().contains("panicked"));
+    start(directory.path(), "").stop().unwrap();
 }
 
 #[test]
@@ -159,7 +173,7 @@ fn waiting_ends_with_an_error_when_the_log_cannot_be_written() {
     std::fs::create_dir_all(directory.path().join("version-2/log.1/obstacle")).unwrap();
     let connection = crate::state::engine::ConnectionKey { reactor: 0, number: 1 };
     let what = crate::reactor::Wanted::NewSession { timeout_ms: 5000 };
-    server.driver.submit(0, &mut vec![crate::reactor::Submission { connection, what }], false);
+    server.driver.submit(0, &mut vec![crate::reactor::Submission { connection, what }], None);
     assert!(matches!(server.wait(), Err(ServerError::Store(_))));
 }
 

@@ -98,6 +98,8 @@ impl Prober {
         let own_id = own.and(seed.report.id);
         let mut observed = BTreeMap::from_iter(own_id.map(|id| (id, seed.observation())));
         self.observe(&ensemble, seed, &seeds, &mut observed)?;
+        exclude_other_ensembles(&ensemble, seed.report.id, &mut observed);
+
         // The seed may have missed a change of the membership.
         let reports = observed.values().filter_map(|observation| observation.report.as_ref().ok());
         let leaders = reports.filter(|report| report.role == Role::Leader).max_by_key(|report| report.zxid);
@@ -219,6 +221,25 @@ impl Prober {
             own.is_some_and(|own| own.id == member.id && own.addresses == member.addresses)
         })?;
         config.secure_client_port.filter(|_| self.tls.is_some()).or(config.client_port)
+    }
+}
+
+/// After a split, the server list still names servers that have formed another ensemble. Their reports say nothing about
+/// this one. Such a server lists neither the seed nor half of its voters.
+pub(super) fn exclude_other_ensembles(
+    ensemble: &Ensemble,
+    seed: Option<i64>,
+    observed: &mut BTreeMap<i64, Observation>,
+) {
+    for observation in observed.values_mut() {
+        let Some(theirs) = observation.report.as_ref().ok().and_then(Report::ensemble) else { continue };
+        let lists_seed = seed.is_none_or(|id| theirs.members.contains_key(&id));
+        let shared = ensemble.voters().filter(|voter| theirs.members.contains_key(&voter.id)).count();
+
+        if !lists_seed && 2 * shared < ensemble.voters().count() {
+            let ids = Vec::from_iter(theirs.members.keys().map(i64::to_string)).join(", ");
+            observation.report = Err(io::Error::other(format!("it belongs to another ensemble, of the servers {ids}")));
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 mod can_stop;
 mod discover;
 mod findings;
+pub(crate) mod four_letter;
 mod observer;
 mod peers;
 mod probe;

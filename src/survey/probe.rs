@@ -1,10 +1,11 @@
 //! Requests the [`Report`] of one server on its client port, within a deadline.
 
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use super::findings::FINDINGS_FIELD;
+use super::four_letter::{self, Response};
 use super::report::{BRIEF_FIELD, REPORT_REQUEST, Report, Role, TRIAL_REQUEST};
 use super::status::Status;
 use crate::security::tls::Dialler;
@@ -92,17 +93,17 @@ impl Prober {
     }
 
     fn exchange(&self, server: &str, socket: TcpStream, request: &[u8], deadline: Instant) -> io::Result<String> {
-        socket.set_nodelay(true)?;
-        let timer = socket.try_clone()?;
-        timer.set_read_timeout(Some(time_left(deadline)?))?;
-        let response = match &self.tls {
-            None => read_response(socket, request, &timer, deadline),
-            Some(tls) => {
-                let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
-                let stream = tls.to(host).for_words().lock_blocking(socket);
-                stream.and_then(|stream| read_response(stream, request, &timer, deadline))
+        let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
+        let tls = self.tls.as_ref().map(|tls| tls.to(host).for_words());
+
+        let response = four_letter::exchange(socket, tls.as_ref(), request, RESPONSE_BYTES_MAX, || time_left(deadline));
+        let response = response.and_then(|Response { bytes, end }| match end {
+            // Apache ZooKeeper leaves the last byte of the request unread, and its close becomes a reset.
+            Err(error) if !matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof) => {
+                Err(error)
             }
-        };
+            _ => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        });
         response.map_err(|error| if error.kind() == io::ErrorKind::WouldBlock { timed_out() } else { error })
     }
 }
@@ -114,29 +115,6 @@ fn is_closed(response: &io::Result<String>) -> bool {
         Ok(text) => text.is_empty(),
         Err(error) => matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof),
     }
-}
-
-fn read_response(
-    mut stream: impl Read + Write,
-    request: &[u8],
-    timer: &TcpStream,
-    deadline: Instant,
-) -> io::Result<String> {
-    stream.write_all(request)?;
-    let (mut response, mut buffer) = (Vec::new(), [0; 8192]);
-    while response.len() < RESPONSE_BYTES_MAX {
-        timer.set_read_timeout(Some(time_left(deadline)?))?;
-        match stream.read(&mut buffer) {
-            Ok(0) => break,
-            Ok(count) => response.extend_from_slice(&buffer[..count]),
-            // Apache ZooKeeper leaves the last byte of the request unread, and its close becomes a reset.
-            Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof) => {
-                break;
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 pub(super) fn timed_out() -> io::Error {

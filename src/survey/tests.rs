@@ -69,6 +69,20 @@ fn a_follower_counts_only_while_it_is_synced_with_the_leader() {
 }
 
 #[test]
+fn a_server_that_was_split_off_does_not_speak_for_the_ensemble() {
+    for (listed, expected) in [(&[3][..], 1), (&[3, 4, 5], 1), (&[2, 3, 4], 3), (&[1, 3], 3)] {
+        let membership = Some(listed.iter().map(|id| format!("server.{id}=zk{id}:2888:3888\n")).collect());
+        let third = Report { membership, ..leader(9, &[]).unwrap() };
+        let reports = [leader(5, &[2]), report(Role::Follower, 5), Ok(third)];
+        let observe = |report| Observation { address: None, is_guess: false, report };
+        let mut observed = (1..).zip(reports.map(observe)).collect();
+
+        discover::exclude_other_ensembles(&ensemble(3, ""), Some(1), &mut observed);
+        assert_eq!(Status::of(ensemble(3, ""), observed).leader, Some(expected), "{listed:?}");
+    }
+}
+
+#[test]
 fn members_that_cannot_be_asked_are_not_down() {
     let failed = || Err(io::Error::other("the certificate is not trusted"));
     let status = status([failed(), report(Role::Follower, 5), failed()]);

@@ -4,18 +4,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The code of one module, without comments, submodules and `#[cfg(test)]` items.
+/// The code of one module, without comments, blank lines, submodules and `#[cfg(test)]` items.
 pub(super) struct Module {
     /// The path below the crate root, such as `["wire", "jute"]`.
     pub path: Vec<String>,
     pub file: PathBuf,
-    pub lines: Vec<Line>,
-}
-
-#[derive(Clone)]
-pub(super) struct Line {
-    pub number: usize,
-    pub text: String,
+    pub lines: Vec<String>,
 }
 
 pub(super) fn src() -> PathBuf {
@@ -30,21 +24,25 @@ pub(super) fn modules() -> Vec<Module> {
 
 /// The module with this source text, and its submodules.
 pub(super) fn parse(path: &[String], file: &Path, text: &str) -> Vec<Module> {
-    let code = text.lines().enumerate().filter(|(_, text)| !text.trim_start().starts_with("//"));
-    let line = |(at, text): (usize, &str)| Line { number: at + 1, text: text.split(" // ").next().unwrap().to_owned() };
-    collect(path, file, &code.map(line).collect::<Vec<_>>())
+    collect(path, file, &code_lines(text))
 }
 
-fn collect(path: &[String], file: &Path, mut rest: &[Line]) -> Vec<Module> {
+/// The lines of `text` without comments and blank lines.
+pub(super) fn code_lines(text: &str) -> Vec<String> {
+    let code = text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with("//"));
+    code.map(|line| line.split(" // ").next().unwrap().to_owned()).collect()
+}
+
+fn collect(path: &[String], file: &Path, mut rest: &[String]) -> Vec<Module> {
     let (mut modules, mut lines) = (Vec::new(), Vec::new());
     while let Some(line) = rest.first() {
         let mut length = 1;
-        if line.text.trim() == "#[cfg(test)]" {
+        if line.trim() == "#[cfg(test)]" {
             length = item_length(rest);
-        } else if let Some(name) = declared(&line.text, "mod") {
+        } else if let Some(name) = declared(line, "mod") {
             length = item_length(rest);
             let path = [path, &[name.to_owned()]].concat();
-            if line.text.ends_with(';') {
+            if line.ends_with(';') {
                 let base = src().join(path.join("/"));
                 let file = [base.with_extension("rs"), base.join("mod.rs")].into_iter().find(|file| file.is_file());
                 let file = file.unwrap_or_else(|| panic!("no file for the module {}", path.join("::")));
@@ -62,11 +60,11 @@ fn collect(path: &[String], file: &Path, mut rest: &[Line]) -> Vec<Module> {
 }
 
 /// The number of lines in the item, field or statement that starts at `lines[0]`.
-fn item_length(lines: &[Line]) -> usize {
-    let indent = |line: &Line| line.text.len() - line.text.trim_start().len();
+fn item_length(lines: &[String]) -> usize {
+    let indent = |line: &str| line.len() - line.trim_start().len();
     let mut in_block = false;
     for (at, line) in lines.iter().enumerate().filter(|(_, line)| indent(line) == indent(&lines[0])) {
-        let text = line.text.trim();
+        let text = line.trim();
         if text.ends_with('{') {
             in_block = true;
         } else if text.ends_with([';', ',', '}']) && (!in_block || text.starts_with('}')) {
@@ -115,7 +113,7 @@ fn expand<'a>(mut text: &'a str, mut prefix: Vec<String>, paths: &mut Vec<Vec<St
 
 impl Module {
     pub fn text(&self) -> String {
-        self.lines.iter().flat_map(|line| [line.text.as_str(), "\n"]).collect()
+        self.lines.iter().flat_map(|line| [line.as_str(), "\n"]).collect()
     }
 
     /// Every path that follows `start`, with groups expanded: `a::{b, c}` yields `a::b` and `a::c`.
@@ -139,12 +137,22 @@ impl Module {
         self.paths_after("crate::").into_iter().chain(relative).collect()
     }
 
-    /// The name and the length in lines of each function, from its signature to its closing brace.
+    /// The number of methods in each `impl` block of this type.
+    pub fn impl_blocks(&self, name: &str) -> Vec<usize> {
+        let is_start = |line: &str| {
+            identifier(line.trim_start()) == "impl" && line.split([' ', ':']).any(|word| identifier(word) == name)
+        };
+        let methods = |lines: &[String]| lines[..item_length(lines)].iter().filter_map(|it| declared(it, "fn")).count();
+
+        (0..self.lines.len()).filter(|at| is_start(&self.lines[*at])).map(|at| methods(&self.lines[at..])).collect()
+    }
+
+    /// The name and the number of code lines of each function, from its signature to its closing brace.
     pub fn functions(&self) -> Vec<(&str, usize)> {
         let function = |at: usize| {
             let lines = &self.lines[at..];
-            let name = declared(&lines[0].text, "fn")?;
-            Some((name, lines[item_length(lines) - 1].number - lines[0].number + 1))
+            let name = declared(&lines[0], "fn")?;
+            Some((name, item_length(lines)))
         };
         (0..self.lines.len()).filter_map(function).collect()
     }
@@ -162,7 +170,8 @@ use crate::only_in_tests;
 pub(in crate::server) async fn long(
     a: u8,
 ) -> u8 {
-    // A comment counts as a line.
+    // Neither a comment nor a blank line counts.
+
     crate::wire::first(a) // crate::comment
 }
 
@@ -186,6 +195,6 @@ fn short() {}
         assert_eq!(imports(inner), ["server::disk::load"]);
         let expected = ["server", "wire::first", "server::Error", "server::peers", "server::peers::link::Link"];
         assert_eq!(imports(outer), expected);
-        assert_eq!(outer.functions(), [("long", 6), ("short", 1)]);
+        assert_eq!(outer.functions(), [("long", 5), ("short", 1)]);
     }
 }

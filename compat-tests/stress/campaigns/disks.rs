@@ -244,7 +244,7 @@ fn failing_sync(args: &Args, seed: u64) -> Result<String, String> {
     for _ in 0..4 {
         // The sessions must open first, and each takes up to three calls.
         let when = 3 * args.sessions + campaign.rng.random_range(5..60);
-        let calls = "fdatasync,pwrite64";
+        let calls = "fdatasync,pwrite64,pwritev";
         let inject = format!("-e trace={calls} -e inject={calls}:error=EIO:when={when}+");
         process = campaign.place.start(&format!("strace -f -qq -o /dev/null {inject} {}", args.server))?;
         let death = |mut process: Process| {

@@ -25,6 +25,7 @@ const QUICK_MUTANTS: &[Mutant] = &[
     Mutant::EphemeralsSurvive,
     Mutant::ExpiredBeforeClose,
     Mutant::DamagedMemberVotes,
+    Mutant::HeldPastExpiry,
     Mutant::UncommittedResultsDelivered,
 ];
 const QUICK_SEEDS: u64 = 100;

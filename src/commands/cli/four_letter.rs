@@ -3,7 +3,8 @@
 
 use crate::config::SystemProperties;
 use crate::security::tls::Dialler;
-use std::io::{Read, Write};
+use crate::survey::four_letter;
+use std::io::Write;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ const USAGE: &str = "Usage: oxkeeper 4lw <host> <port> <command> [secure: true|f
 /// The connect, read and write timeout, as in `FourLetterWordMain`.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The response is cut off here. The limit allows for a dump of very many watches.
-const RESPONSE_BYTES_MAX: u64 = 1 << 30;
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
 /// The type and major version of the record with which a TLS server rejects plaintext.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
@@ -54,9 +55,7 @@ pub fn ask(host: &str, port: u16, word: &str, tls: Option<&Dialler>) -> std::io:
     let tls = tls.map(|tls| tls.to(host));
     let mut last = std::io::Error::other("the host name resolves to no address");
     for address in (host, port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, TIMEOUT)
-            .and_then(|stream| exchange_with_timeout(stream, word, tls.as_ref()))
-        {
+        match TcpStream::connect_timeout(&address, TIMEOUT).and_then(|stream| exchange(stream, word, tls.as_ref())) {
             Ok(response) => return Ok(response),
             Err(error) => last = error,
         }
@@ -64,29 +63,19 @@ pub fn ask(host: &str, port: u16, word: &str, tls: Option<&Dialler>) -> std::io:
     Err(last)
 }
 
-fn exchange_with_timeout(stream: TcpStream, word: &str, tls: Option<&Dialler>) -> std::io::Result<Vec<u8>> {
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    match tls {
-        None => exchange(stream, word),
-        Some(tls) => exchange(tls.lock_blocking(stream)?, word),
-    }
-}
-
-fn exchange(mut stream: impl Read + Write, word: &str) -> std::io::Result<Vec<u8>> {
-    stream.write_all(word.as_bytes())?;
-    let mut response = Vec::new();
-    let read = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response);
-    if response.starts_with(&TLS_ALERT) {
+fn exchange(stream: TcpStream, word: &str, tls: Option<&Dialler>) -> std::io::Result<Vec<u8>> {
+    let response = four_letter::exchange(stream, tls, word.as_bytes(), RESPONSE_BYTES_MAX, || Ok(TIMEOUT))?;
+    if response.bytes.starts_with(&TLS_ALERT) {
         let why = "the port requires TLS: set the client's TLS properties, or use a plaintext port";
         return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why));
     }
-    read.map(|_| response)
+    response.end.map(|()| response.bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Read;
 
     fn ask_mock(host: &str, response: &'static [u8]) -> std::io::Result<Vec<u8>> {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

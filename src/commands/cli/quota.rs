@@ -1,6 +1,7 @@
 //! The limits or the usage of a quota in the Java client's format (`org.apache.zookeeper.StatsTrack`): arbitrary keys
-//! with numeric values. The server's parser, which is more lenient, is in `tree::quota`.
+//! with numeric values.
 
+use crate::wire::proto::quota_text;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -21,13 +22,7 @@ impl Limits {
     /// Parses `count=N,bytes=M=;byteHardLimit=X;countHardLimit=Y`. Skips values that are not numbers.
     pub fn parse(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);
-        let pairs = text.split([',', ';']).filter_map(|pair| {
-            let mut parts = pair.split('=');
-            let (key, value) = (parts.next()?, parts.next()?);
-            let value = if value.is_empty() { -1 } else { value.parse().ok()? };
-            Some((key.to_owned(), value))
-        });
-        Limits(pairs.collect())
+        Limits(quota_text::pairs(&text).map(|(key, value)| (key.to_owned(), value)).collect())
     }
 
     /// All four limits set to -1, which means unlimited.
@@ -52,14 +47,8 @@ impl Limits {
 
 impl fmt::Display for Limits {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{COUNT}={},{BYTES}={}", self.get(COUNT), self.get(BYTES))?;
-        // The extra `=` makes the parser of older ZooKeeper releases ignore the remaining keys.
-        let mut separator = "=;";
-        for (key, value) in self.iter().filter(|(key, _)| ![COUNT, BYTES].contains(key)) {
-            write!(out, "{separator}{key}={value}")?;
-            separator = ";";
-        }
-        Ok(())
+        let others = self.iter().filter(|(key, _)| ![COUNT, BYTES].contains(key));
+        out.write_str(&quota_text::format(self.get(COUNT), self.get(BYTES), others))
     }
 }
 

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::{StartError, plan};
 use crate::config::{Config, SystemProperties};
 use crate::os::{platform, signals};
-use crate::server::{self, Server};
+use crate::server::Server;
 use crate::telemetry::{log_output, logging};
 
 /// Nothing outlives the process, so nothing is fsynced.
@@ -68,8 +68,6 @@ fn serve(args: &Args) -> Result<u8, StartError> {
     logging::log_with_default_filter("warn");
     log_output::start();
     platform::raise_open_file_limit();
-    // A restarted process would have another port and no data.
-    server::forbid_restart();
 
     let data = DataDir::create().map_err(|error| {
         StartError::new(format!("cannot set up a temporary directory: {error}. TMPDIR selects its location"))
@@ -80,7 +78,7 @@ fn serve(args: &Args) -> Result<u8, StartError> {
     let close = server.closer();
     let (running, stopped) = channel::<()>();
     std::thread::spawn(move || {
-        if let Err(error) = server.wait() {
+        if let Err(error) = server.wait_for_result() {
             tracing::error!(%error, "fatal error, exiting");
         }
         drop(running);

@@ -8,6 +8,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use tracing_subscriber::layer::SubscriberExt;
 
@@ -314,9 +315,22 @@ fn exposures(config: &Config) -> Vec<Finding> {
             "the quorum and election ports accept any peer, as in Apache ZooKeeper".into(),
             "To restrict them, use a firewall, sslQuorum or quorum.auth.serverRequireSasl",
         ),
+        (
+            config.super_digest.as_ref().is_some_and(|digest| !is_digest(digest.expose())),
+            "superDigest is not a user name and a hash, so no client can log in as the super user".into(),
+            "Set it to USER:HASH, where HASH is the Base64 digest of USER:PASSWORD",
+        ),
         (config.skip_acl, "skipACL is on: every client can read and write every znode".into(), ""),
     ];
     cases.into_iter().filter(|(applies, ..)| *applies).map(|(_, text, remedy)| note(text).remedy(remedy)).collect()
+}
+
+/// Whether the text can be an id of the scheme `digest`, with any algorithm.
+fn is_digest(text: &str) -> bool {
+    const HASH_BYTES_MIN: usize = 16;
+
+    let hash = text.split_once(':').and_then(|(_, hash)| BASE64_STANDARD.decode(hash).ok());
+    hash.is_some_and(|hash| hash.len() >= HASH_BYTES_MIN)
 }
 
 /// Runs `work`, and returns the warnings and errors that it has logged on this thread.
@@ -366,6 +380,13 @@ mod tests {
         std::fs::write(home.path().join("zoo.cfg"), format!("dataDir={}\n{text}", home.path().display())).unwrap();
         let finding = examine(&home.path().join("zoo.cfg"), &[], true).pop().unwrap();
         (finding.level, finding.text)
+    }
+
+    #[test]
+    fn a_password_is_no_super_digest() {
+        assert!(is_digest("super:D/InIHSb7yEEbrWz8b9l71RjZJU="));
+        assert!(!is_digest("super:password"));
+        assert!(!is_digest("D/InIHSb7yEEbrWz8b9l71RjZJU="));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::output::{Failure, Output};
 
 /// Unpacks a case into a temporary directory, which then contains `data` and possibly `datalog`.
 pub(super) fn golden(name: &str) -> TempDir {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/disk/testdata/golden/{name}.tar.gz"));
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("compat-tests/golden/{name}.tar.gz"));
     let root = tempfile::tempdir().unwrap();
     let bytes = flate2::read::GzDecoder::new(std::fs::File::open(archive).unwrap());
     tar::Archive::new(bytes).unpack(root.path()).unwrap();
@@ -20,7 +20,7 @@ pub(super) fn golden(name: &str) -> TempDir {
 
 /// The names of all cases.
 pub(super) fn cases() -> Vec<String> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/disk/testdata/golden");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat-tests/golden");
     let names = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut cases: Vec<_> = names.filter_map(|name| Some(name.strip_suffix(".tar.gz")?.to_owned())).collect();
     cases.sort();

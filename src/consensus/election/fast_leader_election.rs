@@ -325,7 +325,8 @@ impl Election {
             Some(Ballot { vote, .. }) => format!("server.{id} is FOLLOWING {}", vote.leader),
         };
         let others = self.membership.voters().into_iter().filter(|id| *id != self.me).map(state);
-        Some(format!("{cause}: {}", Vec::from_iter(others).join(", ")))
+        let others = Vec::from_iter(others).join(", ");
+        Some(format!("{cause}: {}", if others.is_empty() { "there is no other voter" } else { &others }))
     }
 
     /// The time at which [`Election::tick`] is next due.

@@ -90,6 +90,12 @@ impl Packet {
         data.and_then(|data| data.try_into().ok()).map_or(1, u32::from_be_bytes).max(1)
     }
 
+    /// The length of the data that the packet at the start of `bytes` declares, if that field has arrived.
+    pub(crate) fn declared_length(bytes: &[u8]) -> Option<usize> {
+        let length = Reader::unlimited(bytes.get(12..)?).int().ok()?;
+        usize::try_from(length).ok()
+    }
+
     /// Removes a packet with at most `max` bytes of data from the front of `buffer`. Returns `None` if it is
     /// incomplete.
     pub fn decode(buffer: &mut BytesMut, max: usize) -> Result<Option<Packet>, Violation> {

@@ -5,6 +5,7 @@
 use std::io;
 use std::path::Path;
 
+use super::log_group::Piece;
 use crate::disk::fs::{Disk, DiskFile, PAGE};
 
 /// Larger commits use a buffered write and an fsync. Latency matters most for small commits, and the records of a busy
@@ -29,7 +30,7 @@ impl<D: Disk> PageWriter<D> {
             disk.open_durable(path).inspect_err(|error| tracing::debug!(%error, "direct I/O is not available for the transaction log; using write and fsync")).ok();
         let buffer = vec![0; if file.is_some() { PIECE_MAX + 3 * PAGE } else { 0 }];
         let mut pages = PageWriter { file, start: buffer.as_ptr().align_offset(PAGE), buffer, held: 0 };
-        pages.written(header);
+        pages.written(Piece::of(header));
         pages
     }
 
@@ -38,12 +39,12 @@ impl<D: Disk> PageWriter<D> {
     /// overwrites.
     ///
     /// Returns false if the caller must fall back to a buffered write and an fsync.
-    pub fn write(&mut self, piece: &[u8], records: usize, end: u64) -> io::Result<bool> {
+    pub fn write(&mut self, piece: Piece<'_>, records: usize, end: u64) -> io::Result<bool> {
         self.assert_appends_at(end);
         let Some(file) = self.file.as_ref().filter(|_| records <= PIECE_MAX) else { return Ok(false) };
         let filled = self.held + piece.len();
         let pages = &mut self.buffer[self.start..][..filled.next_multiple_of(PAGE)];
-        pages[self.held..filled].copy_from_slice(piece);
+        piece.copy_to(&mut pages[self.held..]);
         pages[filled..].fill(0);
         match file.write_all_at(pages, end - self.held as u64) {
             // The device needs a larger alignment, or a short write ended inside a page.
@@ -54,24 +55,24 @@ impl<D: Disk> PageWriter<D> {
             }
             written => written?,
         }
-        self.written(&piece[..records]);
+        self.written(piece.slice(0..records));
         Ok(true)
     }
 
     /// Writes `piece` at `end` through the page cache. The first page is written whole if possible: direct writes have
     /// evicted it from the cache, so a partial write would make the kernel read it from the disk.
-    pub fn write_buffered(&mut self, file: &D::File, piece: &[u8], records: usize, end: u64) -> io::Result<()> {
+    pub fn write_buffered(&mut self, file: &D::File, piece: Piece<'_>, records: usize, end: u64) -> io::Result<()> {
         self.assert_appends_at(end);
         let missing = PAGE - self.held;
         if self.file.is_some() && missing < PAGE && missing <= piece.len() {
             let page = &mut self.buffer[self.start..][..PAGE];
-            page[self.held..].copy_from_slice(&piece[..missing]);
+            piece.slice(0..missing).copy_to(&mut page[self.held..]);
             file.write_all_at(page, end - self.held as u64)?;
-            file.write_all_at(&piece[missing..], end + missing as u64)?;
+            piece.slice(missing..piece.len()).write_at(file, end + missing as u64)?;
         } else {
-            file.write_all_at(piece, end)?;
+            piece.write_at(file, end)?;
         }
-        self.written(&piece[..records]);
+        self.written(piece.slice(0..records));
         Ok(())
     }
 
@@ -86,14 +87,14 @@ impl<D: Disk> PageWriter<D> {
     }
 
     /// Updates the copy of the last page after `piece` was appended.
-    fn written(&mut self, piece: &[u8]) {
+    fn written(&mut self, piece: Piece<'_>) {
         if self.file.is_none() {
             return;
         }
         let filled = self.held + piece.len();
         let last = filled / PAGE * PAGE;
-        let (at, new) = if last == 0 { (self.held, piece) } else { (0, &piece[last - self.held..]) };
-        self.buffer[self.start + at..][..new.len()].copy_from_slice(new);
+        let (at, new) = if last == 0 { (self.held, piece) } else { (0, piece.slice(last - self.held..piece.len())) };
+        new.copy_to(&mut self.buffer[self.start + at..]);
         self.held = filled - last;
     }
 }
@@ -119,10 +120,10 @@ mod tests {
             let mut piece = vec![0u8; random.random_range(1..=longest)];
             random.fill(&mut piece[..]);
             let end = expected.len() as u64;
-            if random.random_bool(0.8) && pages.write(&piece, piece.len(), end).unwrap() {
+            if random.random_bool(0.8) && pages.write(Piece::of(&piece), piece.len(), end).unwrap() {
                 count += 1;
             } else {
-                pages.write_buffered(&file, &piece, piece.len(), end).unwrap();
+                pages.write_buffered(&file, Piece::of(&piece), piece.len(), end).unwrap();
             }
             expected.extend(piece);
         }
@@ -151,7 +152,7 @@ mod tests {
             .and_then(|file| file.write_all_at(&[0; 2 * PAGE], 0).and_then(|()| file.sync_data()))
             .unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
-        assert!(PageWriter::new(&disk, path, b"").write(b"record", 6, 0).unwrap());
+        assert!(PageWriter::new(&disk, path, b"").write(Piece::of(b"record"), 6, 0).unwrap());
         disk.power_cut();
         assert!(disk.content(path).unwrap().starts_with(b"record\0"));
     }

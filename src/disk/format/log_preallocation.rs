@@ -18,6 +18,11 @@ const CHUNK: u64 = 512 << 10;
 const PAGE: u64 = fs::PAGE as u64;
 /// Preallocation stops below this much free space, which is left for records.
 const FREE_MIN: u64 = 64 << 20;
+/// Preallocation pauses while the average commit has this many bytes. Writing each block twice then costs more than
+/// the allocation that it saves.
+const BULK_COMMIT_BYTES: u64 = 128 << 10;
+/// A commit has a weight of one in this many in the average.
+const AVERAGED_COMMITS: u64 = 8;
 
 /// Selects the thread that preallocates the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +38,7 @@ pub(super) struct Preallocator<D: Disk> {
     work: Option<Arc<Work<D>>>,
     filling: Filling,
     thread: Option<JoinHandle<()>>,
+    average_commit_bytes: u64,
 }
 
 struct Work<D: Disk> {
@@ -56,8 +62,8 @@ struct State {
     synced: u64,
     /// The preallocation thread is writing at `filled`.
     writing: bool,
-    /// The first commit is done. Preallocation starts only then, so that it does not delay that commit.
-    begun: bool,
+    /// False until the first commit is done, so that preallocation does not delay it, and during bulk commits.
+    is_wanted: bool,
     ended: bool,
     /// Preallocation has failed, and is not retried for this file.
     failed: bool,
@@ -69,14 +75,14 @@ impl<D: Disk> Preallocator<D> {
         // Round down so that a quarter of `ahead` is a whole number of pages.
         let ahead = preallocate.min(AHEAD) / (4 * PAGE) * (4 * PAGE);
         if ahead == 0 {
-            return Preallocator { work: None, filling, thread: None };
+            return Preallocator { work: None, filling, thread: None, average_commit_bytes: 0 };
         }
         let state = State {
             reserved: end,
             filled: end,
             synced: end,
             writing: false,
-            begun: false,
+            is_wanted: false,
             ended: false,
             failed: false,
         };
@@ -88,7 +94,7 @@ impl<D: Disk> Preallocator<D> {
             refill: Condvar::new(),
             released: Condvar::new(),
         };
-        Preallocator { work: Some(Arc::new(work)), filling, thread: None }
+        Preallocator { work: Some(Arc::new(work)), filling, thread: None, average_commit_bytes: 0 }
     }
 
     /// Reserves the file up to `end` for the log writer, which must call this before each write. Returns whether the
@@ -105,17 +111,22 @@ impl<D: Disk> Preallocator<D> {
     }
 
     /// Replenishes the preallocation after a commit, inline or by waking the thread.
-    pub fn fill_ahead(&mut self) {
+    pub fn fill_ahead(&mut self, commit_bytes: u64) {
         let Some(work) = self.work.clone() else { return };
+
+        self.average_commit_bytes =
+            (self.average_commit_bytes * (AVERAGED_COMMITS - 1) + commit_bytes) / AVERAGED_COMMITS;
+        let is_wanted = self.average_commit_bytes < BULK_COMMIT_BYTES;
+
         match self.filling {
             Filling::Inline => {
-                work.lock().begun = true;
+                work.lock().is_wanted = is_wanted;
                 while work.fill_chunk() {}
             }
             Filling::Thread => {
                 let refill = {
                     let mut state = work.lock();
-                    state.begun = true;
+                    state.is_wanted = is_wanted;
                     work.needs_refill(&state)
                 };
                 if refill {
@@ -172,7 +183,7 @@ impl<D: Disk> Work<D> {
 
     /// Whether a quarter of the preallocation is used up. The threshold avoids a wake-up for each commit.
     fn needs_refill(&self, state: &State) -> bool {
-        state.begun && !state.failed && state.filled - state.reserved <= self.ahead - self.ahead / 4
+        state.is_wanted && !state.failed && state.filled - state.reserved <= self.ahead - self.ahead / 4
     }
 
     /// Fills one chunk; false when nothing is left to do.
@@ -182,7 +193,7 @@ impl<D: Disk> Work<D> {
             let target = (state.reserved + self.ahead) & !(PAGE - 1);
             let missing = target.saturating_sub(state.filled);
             // Skip small chunks, because each chunk costs an fsync.
-            if state.ended || state.failed || !state.begun || missing < CHUNK.min(self.ahead / 4).max(1) {
+            if state.ended || state.failed || !state.is_wanted || missing < CHUNK.min(self.ahead / 4).max(1) {
                 return false;
             }
             let (filled, reserved) = (state.filled, state.reserved);

@@ -8,11 +8,13 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+
 use super::log_direct_io::PageWriter;
-use super::log_framing::{END_OF_RECORD, checksum, first_record_is_valid, time_of};
+use super::log_framing::{first_record_is_valid, time_of};
+use super::log_group::{Group, Piece};
 use super::log_preallocation::{Filling, Preallocator};
 use super::log_reader::HEADER;
-use super::sync_mark;
 use super::torn_tail::UNSYNCED_MAX;
 use super::watermark::{self, Durable, OpenWatermark};
 use crate::disk::fs::dirs::Dirs;
@@ -25,8 +27,6 @@ use crate::wire::proto::Zxid;
 /// The most bytes that are written between two fsyncs. The recognition of a torn tail relies on this bound.
 pub(crate) const WRITE_MAX: usize = 4 << 20;
 const _: () = assert!(WRITE_MAX as u64 <= UNSYNCED_MAX);
-/// The capacity that the record buffer retains between commits.
-const BUFFER_KEEP: usize = 1 << 20;
 
 /// How logs are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,8 +82,7 @@ pub struct LogWriter<D: Disk> {
     dirs: Dirs,
     options: LogOptions,
     current: Option<Current<D>>,
-    /// Frames that are not written yet.
-    pending: Vec<u8>,
+    pending: Group,
     pending_records: u64,
     /// First transaction of `pending`.
     pending_first: Zxid,
@@ -116,7 +115,7 @@ impl<D: Disk> LogWriter<D> {
             dirs: dirs.clone(),
             options,
             current: None,
-            pending: Vec::new(),
+            pending: Group::default(),
             pending_records: 0,
             pending_first: Zxid::ZERO,
             last: None,
@@ -138,6 +137,17 @@ impl<D: Disk> LogWriter<D> {
     /// Buffers a record. `body` is the encoded header, transaction and digest. The record is durable after
     /// [`LogWriter::commit`].
     pub fn append(&mut self, zxid: Zxid, body: &[u8]) {
+        self.count_record(zxid, body);
+        self.pending.push(body);
+    }
+
+    /// Like [`LogWriter::append`], but does not copy a long record.
+    pub(crate) fn append_shared(&mut self, zxid: Zxid, body: &Bytes) {
+        self.count_record(zxid, body);
+        self.pending.push_shared(body);
+    }
+
+    fn count_record(&mut self, zxid: Zxid, body: &[u8]) {
         if self.last.is_some_and(|last| zxid <= last) {
             tracing::warn!(%zxid, last = %self.last.unwrap_or_default(), "transaction logged out of order");
         }
@@ -146,11 +156,6 @@ impl<D: Disk> LogWriter<D> {
         }
         self.last = Some(zxid);
         self.time_ms = self.time_ms.max(time_of(body));
-        let length = i32::try_from(body.len()).expect("a record is built from a frame, whose length is an int");
-        self.pending.extend_from_slice(&checksum(body).to_be_bytes());
-        self.pending.extend_from_slice(&length.to_be_bytes());
-        self.pending.extend_from_slice(body);
-        self.pending.push(END_OF_RECORD);
         self.pending_records += 1;
     }
 
@@ -163,14 +168,17 @@ impl<D: Disk> LogWriter<D> {
         if self.pending.is_empty() {
             return Ok(());
         }
+
+        let record_bytes = self.pending.len() as u64;
         if let Err(error) = self.write_pending() {
             self.poison(&error);
             return Err(error);
         }
+
         self.stats.records += std::mem::take(&mut self.pending_records);
-        self.stats.bytes += self.pending.len() as u64;
+        self.stats.bytes += record_bytes;
         self.pending.clear();
-        self.pending.shrink_to(BUFFER_KEEP);
+
         if self.options.size_limit.is_some_and(|limit| self.current_bytes() > limit) {
             self.close_current(false)?;
         }
@@ -215,12 +223,13 @@ impl<D: Disk> LogWriter<D> {
         let current = self.current.as_mut().expect("a file was begun above");
         let records = self.pending.len();
         if self.marks && self.options.force_sync {
-            sync_mark::append(&mut self.pending, current.end);
+            self.pending.push_sync_mark(current.end);
         }
         for from in (0..records).step_by(WRITE_MAX) {
             let length = WRITE_MAX.min(records - from);
             // The last piece includes the sync mark.
-            let piece = if from + length < records { &self.pending[from..][..length] } else { &self.pending[from..] };
+            let to = if from + length < records { from + length } else { self.pending.len() };
+            let piece = self.pending.piece(from..to);
             let over_zeros = current.preallocator.reserve(current.end + piece.len() as u64);
             let started = Instant::now();
             if self.options.force_sync {
@@ -231,12 +240,12 @@ impl<D: Disk> LogWriter<D> {
             }
             current.end += length as u64;
         }
-        self.pending.truncate(records);
+
         current.last = self.last.map(|zxid| Durable { zxid, time_ms: self.time_ms });
         if self.options.force_sync {
             current.raise_watermark(&self.dirs);
         }
-        current.preallocator.fill_ahead();
+        current.preallocator.fill_ahead(records as u64);
         Ok(())
     }
 
@@ -332,13 +341,13 @@ impl<D: Disk> Current<D> {
     }
 
     /// Appends `piece` without an fsync. Its first `records` bytes are records, and the rest is padding.
-    fn write(&mut self, piece: &[u8], records: usize) -> Result<(), StoreError> {
+    fn write(&mut self, piece: Piece<'_>, records: usize) -> Result<(), StoreError> {
         let written = self.pages.write_buffered(&self.file, piece, records, self.end);
         written.map_err(StoreError::io(&self.path, "write the log"))
     }
 
     /// Appends `piece` durably. `over_zeros` means that durable zeros cover all its pages, which allows direct I/O.
-    fn write_durably(&mut self, piece: &[u8], records: usize, over_zeros: bool) -> Result<(), StoreError> {
+    fn write_durably(&mut self, piece: Piece<'_>, records: usize, over_zeros: bool) -> Result<(), StoreError> {
         let ignores_errors = mutant::is(Mutant::FailedSyncIgnored);
         if over_zeros && !ignores_errors {
             let written = self.pages.write(piece, records, self.end);

@@ -25,6 +25,9 @@ pub struct MemberState {
     pub lineage: Lineage,
     /// When the operator gave the command that began the lineage's generation, on this host's wall clock.
     pub chosen_ms: Option<i64>,
+    /// `recover` has saved a tree with partly applied transactions, and the member has not served since. No DIFF leads
+    /// from this tree to another member's, or the other way.
+    pub is_salvaged: bool,
     /// The member once had the transactions up to this zxid. While its data ends earlier, it counts as a member that
     /// has lost transactions.
     pub acknowledged: i64,
@@ -75,6 +78,7 @@ impl MemberState {
             phase: Phase::Settled,
             lineage: Lineage::default(),
             chosen_ms: None,
+            is_salvaged: false,
             acknowledged: 0,
             standalone_after: None,
             standalone_idle_until: 0,
@@ -135,7 +139,7 @@ pub struct Committed {
     pub creations: i32,
     /// The czxid and the ctime of up to [`Committed::NODES_MAX`] top-level znodes.
     pub nodes: Vec<(i64, i64)>,
-    /// Whether `nodes` lists all top-level znodes.
+    /// Whether `nodes` lists all top-level znodes, and a client has ever changed the tree.
     pub is_complete: bool,
     /// A leader of a later epoch lacked this transaction. The leaders that continue that leader's history lack the
     /// transaction too, although their zxids are higher.
@@ -215,6 +219,7 @@ impl Markers {
         let rolls_back = !is_own || old.phase == Phase::Chosen { rolls_back: true } || self.committed.is_lost_elsewhere;
 
         let mut state = MemberState::chosen(accepted, wall_ms, rolls_back);
+        state.is_salvaged = is_own && old.is_salvaged;
         state.standalone_after = after.filter(|_| continued.is_some()).map(|after| after.0);
         state.lineage = continued.unwrap_or_else(|| chosen.clone());
         state.set_generation(wall_ms.max(old.lineage.generation().saturating_add(1)), wall_ms);

@@ -7,6 +7,7 @@ pub(super) mod compression;
 pub(super) mod epoch;
 mod log_direct_io;
 pub(super) mod log_framing;
+mod log_group;
 pub(super) mod log_preallocation;
 pub(super) mod log_reader;
 pub(super) mod log_scan;

@@ -56,6 +56,8 @@ struct Member {
     lineage: Lineage,
     #[serde(default)]
     chosen_ms: Option<i64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_salvaged: bool,
     acknowledged: i64,
     #[serde(default)]
     standalone_idle_until: i64,
@@ -78,23 +80,36 @@ impl From<Version1> for MemberState {
 
 fn split(state: MemberState) -> (Version1, Member) {
     let MemberState { accepted, server_lists, never_seen, standalone_after, .. } = state;
-    let MemberState {
-        server_id,
-        current,
-        phase,
-        lineage,
-        chosen_ms,
-        acknowledged,
-        standalone_idle_until,
-        disputed,
-        ..
-    } = state;
-    let had_data = acknowledged > 0 || matches!(phase, Phase::Rejoining | Phase::Replacing(_));
-    let is_joining = had_data || phase == Phase::Founding;
-    (
-        Version1 { accepted, server_lists, never_seen, had_data, standalone_after, is_joining },
-        Member { server_id, current, phase, lineage, chosen_ms, acknowledged, standalone_idle_until, disputed },
-    )
+    let had_data = state.acknowledged > 0 || matches!(state.phase, Phase::Rejoining | Phase::Replacing(_));
+    let is_joining = had_data || state.phase == Phase::Founding;
+
+    let member = Member {
+        server_id: state.server_id,
+        current: state.current,
+        phase: state.phase,
+        lineage: state.lineage,
+        chosen_ms: state.chosen_ms,
+        is_salvaged: state.is_salvaged,
+        acknowledged: state.acknowledged,
+        standalone_idle_until: state.standalone_idle_until,
+        disputed: state.disputed,
+    };
+    (Version1 { accepted, server_lists, never_seen, had_data, standalone_after, is_joining }, member)
+}
+
+fn join(base: Version1, member: Member) -> MemberState {
+    MemberState {
+        server_id: member.server_id,
+        current: member.current,
+        phase: member.phase,
+        lineage: member.lineage,
+        chosen_ms: member.chosen_ms,
+        is_salvaged: member.is_salvaged,
+        acknowledged: member.acknowledged,
+        standalone_idle_until: member.standalone_idle_until,
+        disputed: member.disputed,
+        ..base.into()
+    }
 }
 
 pub(super) fn encode_state(state: Option<&MemberState>, files: &FileNotes) -> String {
@@ -112,32 +127,7 @@ pub(super) fn decode_state(bytes: &[u8]) -> Result<(Option<MemberState>, FileNot
     };
     match (base, member) {
         (None, None) => Ok((None, files)),
-        (
-            Some(base),
-            Some(Member {
-                server_id,
-                current,
-                phase,
-                lineage,
-                chosen_ms,
-                acknowledged,
-                standalone_idle_until,
-                disputed,
-            }),
-        ) => Ok((
-            Some(MemberState {
-                server_id,
-                current,
-                phase,
-                lineage,
-                chosen_ms,
-                acknowledged,
-                standalone_idle_until,
-                disputed,
-                ..base.into()
-            }),
-            files,
-        )),
+        (Some(base), Some(member)) => Ok((Some(join(base, member)), files)),
         _ => Err("a field is missing or invalid".into()),
     }
 }

@@ -35,17 +35,11 @@ fn decode(bytes: &[u8], sector_end: u64) -> Option<u64> {
     (durable < sector_end && *mark == encode(durable, sector_end)).then_some(durable)
 }
 
-/// Appends padding and a mark to a group of records that will be written at `start`.
-pub(super) fn append(group: &mut Vec<u8>, start: u64) {
-    let sector_end = position_after(start + group.len() as u64);
-    group.resize((sector_end - start) as usize - LENGTH, 0);
-    group.extend_from_slice(&encode(start, sector_end));
-}
-
-/// The bytes that [`append`] adds to a group from `start` to `end`.
-pub(super) fn after(start: u64, end: u64) -> Vec<u8> {
+/// Appends the padding and the mark that follow a group of records from `start` to `end`.
+pub(super) fn append(out: &mut Vec<u8>, start: u64, end: u64) {
     let sector_end = position_after(end);
-    [&vec![0; (sector_end - end) as usize - LENGTH][..], &encode(start, sector_end)].concat()
+    out.resize(out.len() + (sector_end - end) as usize - LENGTH, 0);
+    out.extend_from_slice(&encode(start, sector_end));
 }
 
 /// The file offset just after the sync mark, for a group whose records end at `end`.

@@ -141,7 +141,8 @@ pub(super) fn ends_with_write<F: DiskFile>(file: &Arc<F>, body_max: usize, last:
         }
         input.consume(total);
     }
-    let padding = sync_mark::after(start, input.position());
+    let mut padding = Vec::new();
+    sync_mark::append(&mut padding, start, input.position());
     Ok(input.position() > start && input.ensure(padding.len())? && input.bytes().starts_with(&padding))
 }
 
@@ -177,8 +178,10 @@ pub(super) fn examine<F: DiskFile>(file: &Arc<F>, offset: u64, body_max: usize, 
     // must be truncated now: the next start no longer knows that it is a copy, and would report damage.
     let has_later_mark = sync_mark::find(&**file, offset)?.is_some_and(|durable| durable > offset);
     let was_synced = has_later_mark && writer != Writer::Copied;
-    let is_damage = was_synced || evidence.has_other_length()? || evidence.was_closed()?;
-    if stop == StopReason::Padding && evidence.later.is_none() && !is_damage && !has_later_mark {
+    // The same holds for a log that looks closed: the next start no longer knows its writer.
+    let looks_closed = evidence.looks_closed()?;
+    let is_damage = was_synced || evidence.has_other_length()? || looks_closed && !writer.is_known();
+    if stop == StopReason::Padding && evidence.later.is_none() && !is_damage && !has_later_mark && !looks_closed {
         return Ok(Verdict::End);
     }
     let torn = !is_damage && evidence.looks_torn()? && evidence.may_be_unsynced()?;
@@ -240,11 +243,10 @@ impl<F: DiskFile> Evidence<'_, F> {
         })
     }
 
-    /// Whether the log was closed cleanly, so that it ends with a record. An open log ends with padding, which closing
-    /// removes.
-    fn was_closed(&self) -> io::Result<bool> {
+    /// Whether the log ends with a record, as after a clean close. An open log ends with padding, which closing removes.
+    fn looks_closed(&self) -> io::Result<bool> {
         let length = self.file.len()?;
-        if self.writer.is_known() || length.is_multiple_of(SECTOR) {
+        if length.is_multiple_of(SECTOR) {
             return Ok(false);
         }
         Ok(match self.stop {

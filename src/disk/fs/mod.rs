@@ -92,6 +92,14 @@ pub trait DiskFile: Send + Sync + 'static {
         Ok(self.len()? == 0)
     }
 
+    /// Like [`DiskFile::write_at`], for the concatenation of `slices`.
+    #[doc(hidden)]
+    fn write_slices_at(&self, slices: &[io::IoSlice<'_>], offset: u64) -> io::Result<usize> {
+        let mut joined = Vec::new();
+        slices.iter().for_each(|slice| joined.extend_from_slice(slice));
+        self.write_at(&joined, offset)
+    }
+
     /// Writes all of `bytes`, continuing after short or interrupted writes.
     fn write_all_at(&self, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
         while !bytes.is_empty() {

@@ -75,9 +75,13 @@ pub fn writer(dirs: &Dirs) -> Option<String> {
 
 /// Whether a process runs Apache ZooKeeper or Oxkeeper.
 pub fn is_server(pid: u32) -> bool {
-    command_line(pid).is_some_and(|arguments| {
-        arguments.iter().any(|argument| is_server_class(argument) || argument.contains("oxkeeper"))
-    })
+    let Some(arguments) = command_line(pid) else { return false };
+
+    // The program may be installed under another name.
+    let own = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    let is_own_program = arguments.first().is_some_and(|it| PathBuf::from(it).file_name() == own.file_name());
+
+    is_own_program || arguments.iter().any(|argument| is_server_class(argument) || argument.contains("oxkeeper"))
 }
 
 /// The id and the command line of the Apache ZooKeeper server that is configured for these directories.

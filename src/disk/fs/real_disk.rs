@@ -134,6 +134,10 @@ impl DiskFile for File {
         FileExt::write_at(self, bytes, offset)
     }
 
+    fn write_slices_at(&self, slices: &[io::IoSlice<'_>], offset: u64) -> io::Result<usize> {
+        Ok(rustix::io::pwritev(self, slices, offset)?)
+    }
+
     fn set_len(&self, length: u64) -> io::Result<()> {
         File::set_len(self, length)
     }

@@ -160,7 +160,7 @@ impl<D: Disk> TxnLog<D> {
     ) -> Result<(), StoreError> {
         while let (entries @ [.., last], later) = rest.split_at(group_length(rest)) {
             let (begun_us, syncs) = ((self.storage.now_us)(), self.writer.stats().syncs);
-            entries.iter().for_each(|entry| self.writer.append(entry.zxid, &entry.record));
+            entries.iter().for_each(|entry| self.writer.append_shared(entry.zxid, &entry.record));
             let appended_us = (self.storage.now_us)();
             commit(&mut self.writer)?;
             self.transactions += entries.len() as u64;

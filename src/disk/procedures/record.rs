@@ -3,7 +3,7 @@
 
 use super::Storage;
 use crate::disk::markers::{self, Committed, Damage, Markers, MemberState, Record};
-use crate::disk::{Disk, StoreError};
+use crate::disk::{Disk, EpochFile, StoreError};
 use std::sync::{MutexGuard, PoisonError};
 
 impl<D: Disk> Storage<D> {
@@ -52,20 +52,25 @@ impl<D: Disk> Storage<D> {
     /// Scrubs the epoch files and the record, and returns those that it had to write again. `member` is the epoch in
     /// which a member serves, and what it holds in memory. The core must not write an epoch file meanwhile.
     pub(crate) fn repair_control_files(&self, member: Option<(i64, Markers)>) -> Result<Vec<Damage>, StoreError> {
-        let ((epoch, known), mut repaired) = (member.unzip(), Vec::new());
-        if let Some(epoch) = epoch {
-            for (which, damage) in self.scrub_epochs(epoch) {
+        let mut repaired = Vec::new();
+        if let Some((current, known)) = &member {
+            // An observer may have accepted a later epoch that was never established.
+            let accepted = known.state.as_ref().map_or(current, |state| state.accepted.end().max(current));
+
+            for (which, epoch) in [(EpochFile::Accepted, *accepted), (EpochFile::Current, *current)] {
+                let Some(damage) = self.scrub_epoch(which, epoch) else { continue };
                 self.write_epoch(which, epoch)?;
                 repaired.push(damage);
             }
         }
+
         if !self.config.self_healing_enabled() {
             return Ok(repaired);
         }
         self.update_record(|record| {
             repaired.extend_from_slice(&record.damage);
             record.files.log_dir = markers::separate_log_dir(&self.dirs);
-            let Some(Markers { state, committed }) = known else { return };
+            let Some((_, Markers { state, committed })) = member else { return };
             if record.is_lost || record.markers.state.is_none() {
                 record.markers.state = state;
             }

@@ -76,20 +76,19 @@ impl<D: Disk> Storage<D> {
         })
     }
 
-    /// The epoch files that do not contain `epoch`. Both must contain it while a member serves in that epoch.
-    pub(crate) fn scrub_epochs(&self, epoch: i64) -> Vec<(EpochFile, Damage)> {
-        let check = |which: EpochFile| {
-            let (path, mut bytes) = (which.path(&self.dirs), Vec::new());
-            let read = Blocks::open(&self.disk, &path).and_then(|file| file.take(64).read_to_end(&mut bytes));
-            let text = String::from_utf8_lossy(&bytes);
-            let what = match read {
-                Ok(_) if text.lines().next().is_some_and(|line| line.parse() == Ok(epoch)) => return None,
-                Ok(_) => format!("it holds {text:?}, but the epoch is {epoch}"),
-                Err(error) => describe(&error),
-            };
-            Some((which, Damage { path, what }))
+    /// What is wrong with an epoch file that must contain `epoch`.
+    pub(super) fn scrub_epoch(&self, which: EpochFile, epoch: i64) -> Option<Damage> {
+        let path = which.path(&self.dirs);
+        let mut bytes = Vec::new();
+        let read = Blocks::open(&self.disk, &path).and_then(|file| file.take(64).read_to_end(&mut bytes));
+
+        let text = String::from_utf8_lossy(&bytes);
+        let what = match read {
+            Ok(_) if text.lines().next().is_some_and(|line| line.parse() == Ok(epoch)) => return None,
+            Ok(_) => format!("it holds {text:?}, but the epoch is {epoch}"),
+            Err(error) => describe(&error),
         };
-        [EpochFile::Accepted, EpochFile::Current].into_iter().filter_map(check).collect()
+        Some(Damage { path, what })
     }
 
     /// Renames the damaged files to `superseded-*`. The snapshot `fresh` must be durable, and must cover all logs that

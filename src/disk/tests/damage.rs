@@ -250,6 +250,22 @@ fn without_force_sync_a_power_failure_recovers_and_a_clean_stop_leaves_no_window
     }
 }
 
+#[test]
+fn a_torn_log_that_looks_closed_starts_twice() {
+    let disk = new_disk(1);
+    let mut log = writer(&disk, false);
+    commit(&mut log, 1..=2, &[9; 700]);
+    disk.orphan_files();
+    drop(log);
+    edit(&disk, &dirs().log_path(Zxid(1)), |bytes| {
+        bytes.truncate(1_100);
+        bytes[HEADER.len()..1_024].fill(0);
+        bytes.push(b'B');
+    });
+
+    assert_eq!((start(&disk).unwrap(), start(&disk).unwrap()), (0, 0));
+}
+
 /// Epoch 1 in two logs, then epoch 2 if `next_epoch`.
 fn member(next_epoch: bool) -> SimDisk {
     let disk = new_disk(1);

@@ -66,7 +66,7 @@ enum Instead {
 }
 
 fn golden_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/disk/testdata/golden")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat-tests/golden")
 }
 
 fn unzip(path: &Path) -> Vec<u8> {

@@ -173,7 +173,8 @@ impl History {
         for _ in 0..batches {
             for _ in 0..self.random.random_range(1..6) {
                 let body = self.body();
-                log.append(Zxid((self.acknowledged.len() + self.in_doubt.len()) as i64 + 1), &body);
+                let zxid = Zxid((self.acknowledged.len() + self.in_doubt.len()) as i64 + 1);
+                log.append_shared(zxid, &body.clone().into());
                 self.in_doubt.push(body);
             }
             let done = if self.random.random_bool(0.1) { log.roll() } else { log.commit() };
@@ -413,7 +414,7 @@ fn a_record_above_the_limit_is_read_when_it_is_whole() {
     dirs().open(&disk, true).unwrap();
     let mut log = LogWriter::new(&disk, &dirs(), LogOptions { filling: Filling::Inline, ..LogOptions::default() });
     let large = record(1, Some(&vec![3; 5 << 20]));
-    log.append(Zxid(1), &large);
+    log.append_shared(Zxid(1), &large.clone().into());
     log.append(Zxid(2), &record(2, None));
     log.commit().unwrap();
     assert!(log.stats().syncs > 1, "a large batch is synced in pieces");
@@ -442,6 +443,32 @@ fn a_roll_truncates_the_padding() {
     let written = log.current_bytes();
     log.roll().unwrap();
     assert_eq!(length("log.1"), written);
+}
+
+#[test]
+fn preallocation_pauses_only_while_commits_are_large() {
+    let disk = SimDisk::new(1);
+    dirs().open(&disk, true).unwrap();
+    let options = LogOptions { preallocate: 64 << 10, filling: Filling::Inline, ..LogOptions::default() };
+    let mut log = LogWriter::new(&disk, &dirs(), options);
+
+    let mut expected = Vec::new();
+    for (commits, bytes, has_zeros) in [(1, 500_000, true), (20, 60_000, true), (6, 300_000, false), (8, 100, true)] {
+        for _ in 0..commits {
+            let zxid = expected.len() as i64 + 1;
+            let body = record(zxid, Some(&vec![zxid as u8; bytes]));
+            log.append_shared(Zxid(zxid), &body.clone().into());
+            log.commit().unwrap();
+            expected.push((zxid, body));
+        }
+
+        let padding = disk.content(&dirs().log_path(Zxid(1))).unwrap().len() as u64 - log.current_bytes();
+        assert_eq!(padding > 4096, has_zeros, "after commits of {bytes} bytes");
+    }
+
+    std::mem::forget(log);
+    disk.power_cut();
+    assert!(read_back(&disk).unwrap().0 == expected);
 }
 
 #[test]

@@ -72,7 +72,7 @@ impl Forwarding {
     }
 
     /// Moves the closes that no longer wait to `queue`, behind `committed`. Returns whether any close was deferred.
-    pub(super) fn release_local_closes(&mut self, committed: Zxid, queue: &mut PendingQueue) -> bool {
+    pub fn release_local_closes(&mut self, committed: Zxid, queue: &mut PendingQueue) -> bool {
         let had_any = !self.local_closes.is_empty();
         for (session, requester) in std::mem::take(&mut self.local_closes) {
             if self.is_busy(session) {
@@ -95,7 +95,8 @@ impl Forwarding {
 
     /// Gives a committed transaction the client that requested it, and moves the barriers behind it to `queue`.
     pub fn match_requester(&mut self, committed: &mut Pending, queue: &mut PendingQueue) {
-        let (zxid, session) = (committed.zxid, committed.session);
+        let zxid = committed.zxid;
+        let session = committed.session;
         let Work::Txn { xid, op, requester, .. } = &mut committed.work else { return };
         let Some(awaited) = self.awaited.get_mut(&session) else { return };
         let before = awaited.len();

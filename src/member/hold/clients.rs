@@ -106,7 +106,8 @@ impl HeldClients {
     }
 
     pub(super) fn push(&mut self, session: SessionId, request: Request) {
-        let (queue, order) = (self.requests.entry(session).or_default(), request.requester.order);
+        let queue = self.requests.entry(session).or_default();
+        let order = request.requester.order;
         assert!(
             queue.back().is_none_or(|last| last.requester.order < order),
             "ORDER-2: request {order} of session {session:#x} is held behind a later one"
@@ -122,7 +123,7 @@ impl HeldClients {
     }
 
     /// Takes the request that a transaction answers, and the syncs before it. The transaction confirms those.
-    pub(super) fn take_answered(&mut self, pending: &Pending) -> Vec<Request> {
+    pub fn take_answered(&mut self, pending: &Pending) -> Vec<Request> {
         let (Work::Txn { xid, op, .. }, Some(requests)) = (&pending.work, self.requests.get_mut(&pending.session))
         else {
             return Vec::new();
@@ -172,7 +173,9 @@ impl HeldClients {
         epoch: i64,
         mut has_session: impl FnMut(SessionId, ConnectionKey) -> bool,
     ) -> Release {
-        let (mut closed, mut waiting, mut resumed) = (Vec::new(), Vec::new(), 0);
+        let mut closed = Vec::new();
+        let mut waiting = Vec::new();
+        let mut resumed = 0;
         let mut resubmitted = Vec::new();
         for (_, session, connection) in self.connections {
             if let Some(timeout_ms) = self.handshakes.remove(&connection) {

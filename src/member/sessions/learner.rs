@@ -70,7 +70,7 @@ impl LearnerSessions {
         self.revalidations.into_iter().filter_map(|(session, waiting)| Some((session, waiting.back()?.client()?)))
     }
 
-    pub(super) fn touched_by_observer(&mut self, session: SessionId, timeout_ms: i32) {
+    pub fn touched_by_observer(&mut self, session: SessionId, timeout_ms: i32) {
         self.observed.insert(session, timeout_ms);
     }
 

@@ -32,12 +32,12 @@ fn order_2_a_learners_revalidation_follows_its_writes_without_waiting_and_its_cl
     world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 0, OpCode::CREATE_SESSION, &TIMEOUT_MS));
     world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 1, OpCode::SYNC, &Raw(vec![0; 4])));
     world.peer_extends(2, vec![Field::Claims(vec![SESSION, 99])]);
-    assert_eq!(world.member.role.as_leader().leader.pending_syncs(), 0);
+    assert_eq!(world.leading().leader.pending_syncs(), 0);
 
     assert!(world.peer_reads_fields(2).contains(&Field::Refusals(vec![99])));
     world.peer_sends(2, kind::REVALIDATE, Zxid(-1), &touch(SESSION));
     assert_eq!(world.peer_reads(2, kind::REVALIDATE).unwrap().data.unwrap().last(), Some(&1));
-    assert_eq!(world.member.role.as_leader().leader.pending_syncs(), 1);
+    assert_eq!(world.leading().leader.pending_syncs(), 1);
 }
 
 #[test]

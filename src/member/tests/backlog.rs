@@ -64,7 +64,7 @@ fn the_first_request_that_must_wait_touches_its_session() {
     (1..LANE_MAX as i32).for_each(|n| world.get(a, 10 + n, "/a", false));
     world.now_ms += i64::from(TIMEOUT_MS) - 1;
     world.get(a, 2, "/a", false);
-    assert!(world.member.engine.sessions.expire(world.now_ms + i64::from(TIMEOUT_MS) - 1).is_empty());
+    assert!(world.member.clients.engine.sessions.expire(world.now_ms + i64::from(TIMEOUT_MS) - 1).is_empty());
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn bounded_requests_behind_a_large_reply_resume_once_it_is_sent() {
 #[test]
 fn reading_a_backlog_keeps_a_session_alive() {
     let (mut world, a) = with_a_node_of(500_000);
-    let expired = |world: &mut World, now_ms| world.member.engine.sessions.expire(now_ms).len();
+    let expired = |world: &mut World, now_ms| world.member.clients.engine.sessions.expire(now_ms).len();
     let silent = |world: &World, now_ms| {
         let mut silent = Vec::new();
         world.reactors[0].silent(now_ms, &mut silent);
@@ -223,7 +223,7 @@ fn bounded_the_socket_is_not_read_while_requests_are_buffered() {
 fn sending_behind_an_unread_reply_keeps_a_session_alive() {
     let (mut world, a, request) = with_an_unread_reply();
     for (piece, now_ms) in request.chunks(60_000).zip((4_000..).step_by(4_000)) {
-        assert!(world.member.engine.sessions.expire(now_ms).is_empty(), "after {now_ms} ms");
+        assert!(world.member.clients.engine.sessions.expire(now_ms).is_empty(), "after {now_ms} ms");
         world.now_ms = now_ms;
         world.turn(0, Some((a.number, piece)));
     }

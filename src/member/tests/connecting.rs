@@ -167,7 +167,7 @@ fn leaders_with_an_older_epoch_are_rejected_and_foreign_after_sync_limit() {
         while world.now_ms <= TIMES.sync_ms {
             assert!(!world.has_output(|output| matches!(output, Output::Fatal(_))) && world.member.guard().is_none());
             world.connect_to_leader();
-            world.member.quorum().election.set_epoch(established);
+            world.quorum().election.set_epoch(established);
             let link = world.leader_link();
             world.leader_sends(kind::LEADERINFO, z(0), &[]);
             assert_eq!((world.member.elected(), world.peer_reads(link, kind::ACKEPOCH)), (None, None));
@@ -187,7 +187,7 @@ fn a_server_outside_the_membership_follows_an_earlier_epoch_until_it_is_to_vote(
         let mut world = Setup { reconfig: true, ..setup }.start();
         for has_lasted in [false, true] {
             world.connect_to_leader();
-            world.member.quorum().election.set_epoch(1);
+            world.quorum().election.set_epoch(1);
             world.leader_sends(kind::LEADERINFO, z(0), &[]);
             assert_eq!(world.member.elected().is_some(), has_lasted);
             world.advance(if has_lasted { 0 } else { TIMES.sync_ms });

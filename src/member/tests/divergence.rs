@@ -62,7 +62,7 @@ fn disputing(mut world: World) -> World {
 }
 
 fn vote(world: &mut World, from: ServerId, (leader, zxid, epoch): (ServerId, Zxid, i64), fields: Vec<Field>) {
-    let election = &world.member.quorum().election;
+    let election = &world.quorum().election;
     let vote = Vote { leader, zxid, epoch, ..election.vote() };
     let notification = Notification::new(PeerState::Looking, vote, election.membership().text());
     world.input(Input::Vote { from, notification, extension: Some(Extension(fields)) });
@@ -120,12 +120,22 @@ fn a_member_stops_serving_at_a_digest_mismatch_and_asks_the_same_leader_for_a_sn
 #[test]
 fn a_diverged_member_withdraws_its_vote_from_a_supporter_of_that_leader() {
     let mut world = disputing(Setup::ensemble(&[1, 2, 3, 4, 5], &[]).follow());
-    // After a pause, server 3 votes for a candidate, and this member then votes for the expected one.
-    for (pause_ms, leader, expected) in [(0, 3, 3), (0, 2, 1), (0, 3, 1), (5_000, 3, 3)] {
-        world.advance(pause_ms);
-        vote(&mut world, 3, (leader, z(9), 1), Vec::new());
-        assert_eq!(world.member.quorum().election.vote().leader, expected);
-    }
+    let own_vote_after_3_votes_for = |world: &mut World, candidate| {
+        vote(world, 3, (candidate, z(9), 1), Vec::new());
+        world.quorum().election.vote().leader
+    };
+
+    world.advance(0);
+    assert_eq!(own_vote_after_3_votes_for(&mut world, 3), 3, "server 3 has the longer log");
+
+    world.advance(0);
+    assert_eq!(own_vote_after_3_votes_for(&mut world, 2), 1, "server 3 supports the disputed leader");
+
+    world.advance(0);
+    assert_eq!(own_vote_after_3_votes_for(&mut world, 3), 1, "its support is remembered");
+
+    world.advance(5_000);
+    assert_eq!(own_vote_after_3_votes_for(&mut world, 3), 3, "its support is forgotten");
 }
 
 #[test]
@@ -133,7 +143,7 @@ fn a_confirmed_member_forgets_the_earlier_votes_of_its_peer() {
     let mut world = disputing(World::extended_follower());
     for (leader, expected) in [(2, 1), (3, 3)] {
         vote(&mut world, 3, (leader, z(1), 1), vec![Field::Dispute(2), fingerprint(z(1), &tree_with("/a"))]);
-        assert_eq!(world.member.quorum().election.vote().leader, expected);
+        assert_eq!(world.quorum().election.vote().leader, expected);
     }
 }
 
@@ -173,11 +183,11 @@ fn logs_that_cannot_be_compared_outvote_a_leader_only_if_a_quorum_disputes_it_in
         let mut world = disputing(World::extended_follower());
         let fields = disputed.map(Field::Dispute).into_iter().chain([fingerprint(last, &empty_tree())]);
         vote(&mut world, 3, (3, last, 0), fields.collect());
-        assert!(!world.member.quorum().arbiter.disputes.may_lead());
+        assert!(!world.quorum().arbiter.disputes.may_lead());
         assert!(!takes_snapshot(&mut world, false));
         world.advance(TIMES.tick_ms);
         world.advance(TIMES.tick_ms);
-        assert_eq!(world.member.quorum().arbiter.disputes.may_lead(), outvotes, "{disputed:?} {last}");
+        assert_eq!(world.quorum().arbiter.disputes.may_lead(), outvotes, "{disputed:?} {last}");
         assert_eq!(takes_snapshot(&mut world, false), !outvotes, "{disputed:?} {last}");
     }
 }
@@ -239,7 +249,7 @@ fn fingerprints_are_compared_at_the_same_transaction_whichever_member_is_ahead()
         (1..=applied).for_each(|counter| apply(&mut world, counter));
         world.peer_extends(world.leader_link(), vec![fingerprint(z(1), &tree_with(path))]);
         (applied + 1..=1).for_each(|counter| apply(&mut world, counter));
-        assert_eq!((world.status.mode.serves(), world.member.digests.comparisons), (path == "/1", 1));
+        assert_eq!((world.status.mode.serves(), world.member.replica.digests.comparisons), (path == "/1", 1));
     }
 }
 
@@ -292,7 +302,7 @@ fn members_that_have_logged_a_foreign_diff_do_not_elect_each_other() {
     finish_rebuild(&mut world, tree_with("/a"));
     world.advance(2 * TIMES.sync_ms);
     disputes_too(&mut world, 3, "/a");
-    assert!(!world.member.quorum().arbiter.disputes.may_lead());
+    assert!(!world.quorum().arbiter.disputes.may_lead());
 }
 
 #[test]

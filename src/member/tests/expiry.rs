@@ -4,7 +4,7 @@ use super::*;
 use crate::state::engine::Standing;
 
 fn standing(world: &World, session: SessionId) -> Standing {
-    world.member.engine.sessions.standing(session)
+    world.member.clients.engine.sessions.standing(session)
 }
 
 /// Adds an ephemeral node to the data with which a server starts.

@@ -104,7 +104,7 @@ fn a_session_that_an_observer_touches_is_reported_before_its_creation_is_applied
 #[test]
 fn many_sessions_are_reported_in_several_packets() {
     let mut follower = World::follower();
-    let engine = &mut follower.member.engine;
+    let engine = &mut follower.member.clients.engine;
     for id in 1..=25_000 {
         engine.sessions.track(id, 4000, 0);
         engine.sessions.bind(id, ConnectionKey { reactor: 0, number: 1 });

@@ -139,6 +139,29 @@ fn a_member_counts_as_empty_until_its_first_sync_is_complete() {
 }
 
 #[test]
+fn a_salvaged_member_says_that_a_stock_leader_cannot_count_it() {
+    let mut world = with_data().with(|setup| setup.markers.state.as_mut().unwrap().is_salvaged = true).start();
+
+    assert_eq!(offer_epoch(&mut world, 2).0, Zxid(-1));
+    assert_eq!(guard(&world), Some("damaged"));
+}
+
+#[test]
+fn the_time_of_a_snap_sync_is_recorded_before_the_member_serves() {
+    let mut world = damaged().start();
+    let mut snapshot = empty_tree();
+    snapshot.replace_at(z(9));
+
+    offer_epoch(&mut world, 2);
+    world.leader_sends(kind::SNAP, z(9), &[]);
+    world.finish_job(Done::Received(snapshot.into()));
+    world.finish_job(Done::Installed);
+    world.leader_sends(kind::NEWLEADER, Zxid::new(2, 0), &[]);
+
+    assert!(world.has_output(|it| matches!(it, Output::SaveCommitted(known) if known.served.zxid == z(9).0)));
+}
+
+#[test]
 fn writes_of_a_standalone_run_are_set_aside_if_the_member_had_no_transaction() {
     let mut setup = with_data().with(|setup| setup.markers.state.as_mut().unwrap().standalone_after = Some(0));
     let header = TxnHeader { client_id: SESSION, cxid: 1, zxid: 1, time_ms: 0, op: OpCode::CREATE.0 };
@@ -229,7 +252,7 @@ fn only_uncommitted_transactions_are_given_up() {
 #[test]
 fn a_refused_history_stays_refused_when_it_has_grown_and_after_a_restart() {
     let mut world = with_data().with(|setup| setup.markers.committed.zxid = z(4).0).start();
-    world.member.quorum().election.set_epoch(2);
+    world.quorum().election.set_epoch(2);
     offer_epoch(&mut world, 2);
     world.leader_sends(kind::TRUNC, z(3), &[]);
     let Some(Output::SaveCommitted(saved)) = world.outputs.iter().rfind(|it| matches!(it, Output::SaveCommitted(_)))

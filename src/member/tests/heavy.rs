@@ -64,7 +64,7 @@ impl World {
     }
 
     /// The client reads everything.
-    fn take(&mut self, client: Client) -> Vec<Reply> {
+    pub(super) fn take(&mut self, client: Client) -> Vec<Reply> {
         let replies = self.replies(client);
         self.reactors[0].sent(client.number, 0, || 0);
         replies

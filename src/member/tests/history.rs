@@ -6,7 +6,7 @@ use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::extension::{self, Extension, Field};
 use crate::consensus::summary::{Recency, Standing, Summary};
 use crate::consensus::zab::PROTOCOL;
-use crate::disk::markers::{MemberState, Phase};
+use crate::disk::markers::{MemberState, Phase, Service};
 
 /// The times of the transactions of this ensemble and of another one.
 const OURS: i64 = 100;
@@ -44,11 +44,10 @@ fn extension_of(summary: &Summary) -> Extension {
 
 /// A peer votes for itself in this member's round. Returns this member's candidate.
 fn stands(world: &mut World, from: ServerId, summary: &Summary) -> ServerId {
-    let vote =
-        Vote { leader: from, zxid: summary.rank.1, epoch: summary.rank.0, ..world.member.quorum().election.vote() };
+    let vote = Vote { leader: from, zxid: summary.rank.1, epoch: summary.rank.0, ..world.quorum().election.vote() };
     let notification = Notification::new(PeerState::Looking, vote, &servers(&[1, 2, 3], &[], 0));
     world.input(Input::Vote { from, notification, extension: Some(extension_of(summary)) });
-    world.member.quorum().election.vote().leader
+    world.quorum().election.vote().leader
 }
 
 fn sends(world: &mut World, link: LinkId, packet: Packet, summary: &Summary) {
@@ -156,6 +155,16 @@ fn a_repair_within_the_same_history_keeps_the_committed_zxid() {
     offers(&mut world, peer(OURS, &[3, 1]));
     assert!(keeps_only_copy(&mut world, written(OURS, &[3, 1])));
     assert_eq!(world.member.persistent_state().unwrap().1.committed.zxid, z(3).0);
+}
+
+/// After a crash, the snapshot would otherwise count as the writes of that run.
+#[test]
+fn the_record_of_a_standalone_run_ends_before_a_snapshot_replaces_it() {
+    let mut world = after_standalone_run();
+    offers(&mut world, peer(OURS, &[3, 1]));
+
+    assert!(keeps_only_copy(&mut world, written(OURS, &[3, 1])));
+    assert_eq!(world.member.persistent_state().unwrap().1.state.unwrap().standalone_after, None);
 }
 
 #[test]
@@ -303,11 +312,76 @@ fn a_serving_quorum_cancels_a_choice_for_good() {
 }
 
 #[test]
+fn the_sync_with_a_chosen_leader_is_no_service_after_its_choice() {
+    let mut world = member(|_| {}).start();
+    let mut chosen = Summary { choice: Some(true), ..peer(FOREIGN, &[9]) };
+    chosen.lineage = chosen.lineage.in_generation(OURS + 1);
+    let mut snapshot = empty_tree();
+    snapshot.replace_at(z(9));
+
+    stands(&mut world, 2, &chosen);
+    offers(&mut world, chosen);
+    keeps_only_copy(&mut world, snapshot);
+    world.finish_job(Done::Installed);
+    world.leader_sends(kind::NEWLEADER, Zxid::new(5, 0), &[]);
+
+    assert!(
+        world.has_output(|it| matches!(it, Output::SaveCommitted(known) if known.served == Service::at(OURS, z(9))))
+    );
+}
+
+#[test]
+fn a_salvaged_tree_takes_no_diff() {
+    for (is_salvaged, reported) in [(false, z(5)), (true, Zxid(-1))] {
+        let chosen = MemberState { is_salvaged, ..MemberState::chosen(1, OURS + 1, false) };
+        let mut world = member(|state| *state = chosen).start();
+
+        assert_eq!(offers(&mut world, peer(OURS, &[9])), Some(reported));
+    }
+}
+
+#[test]
 fn a_longer_history_wins_after_recover_without_proof() {
     let lineage = crate::lineage::Lineage::default().ending_at(z(2)).in_generation(OURS + 1);
     let mut world = member(|_| {}).start();
     stands(&mut world, 2, &Summary { choice: Some(false), lineage, ..peer(OURS, &[2]) });
     assert_eq!(own_vote(&world), (z(5), 1));
+}
+
+#[test]
+fn a_longer_history_needs_proof_that_it_continues_chosen_standalone_data() {
+    let lineage = crate::lineage::Lineage::default().ending_at(Zxid(2)).in_generation(OURS + 1);
+    let mut setup = member(|state| state.lineage = Default::default());
+    setup.tree = empty_tree();
+    setup.tree.replace_at(z(5));
+    setup.markers.committed.served = Service::at(OURS, z(5));
+
+    let mut world = setup.start();
+    stands(&mut world, 2, &Summary { choice: Some(false), lineage, rank: (0, Zxid(2)), ..Summary::default() });
+    assert_eq!(own_vote(&world), (Zxid::ZERO, -1));
+}
+
+#[test]
+fn a_longer_history_with_standalone_writes_needs_proof_that_it_continues_the_choice() {
+    let (copied, last) = (Zxid::new(2, 3), Zxid::new(2, 4));
+    let mut chosen = Summary { choice: Some(false), ..peer(FOREIGN, &[5]) };
+    chosen.lineage = chosen.lineage.in_generation(OURS + 1);
+
+    for (standalone_after, vote) in [(None, (last, 2)), (Some(copied.0), (Zxid::ZERO, -1))] {
+        let mut setup = member(|state| *state = MemberState { standalone_after, ..MemberState::new(1) });
+        setup.epochs = Epochs { accepted: 2, current: 2 };
+        setup.markers.committed.zxid = 0;
+        setup.markers.committed.served = Service::at(OURS, last);
+
+        let header = TxnHeader { client_id: SESSION, cxid: 1, zxid: last.0, time_ms: OURS, op: OpCode::CREATE.0 };
+        setup.tree = empty_tree();
+        setup.tree.replace_at(copied);
+        setup.tree.apply(&header, &create_txn("/other", CreateKind::Persistent), None);
+
+        let mut world = setup.start();
+        stands(&mut world, 2, &chosen);
+        assert_eq!(own_vote(&world), vote);
+    }
 }
 
 #[test]

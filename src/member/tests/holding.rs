@@ -142,7 +142,7 @@ fn a_held_connection_is_closed_a_third_of_its_timeout_after_the_leader_was_heard
     assert!(!world.is_closed(client));
     world.advance(1);
     world.wake();
-    assert!(world.is_closed(client) && world.member.hold.is_none());
+    assert!(world.is_closed(client) && world.member.clients.hold.is_none());
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn a_local_session_survives_the_election() {
     lose_leader(&mut world);
     rejoin(&mut world, 2);
     world.create(client, 1, "/b", 0);
-    assert!(world.member.engine.is_local(world.session(client)));
+    assert!(world.member.clients.engine.is_local(world.session(client)));
     assert_eq!(forwarded_xids(&mut world), [1]);
 }
 
@@ -216,7 +216,7 @@ fn order_2_a_local_session_ends_if_the_same_leader_may_still_have_its_write() {
     world.create(writer, 1, "/b", 0);
     lose_leader(&mut world);
     rejoin(&mut world, 1);
-    assert_eq!(sessions.map(|session| world.member.engine.is_local(session)), [false, true]);
+    assert_eq!(sessions.map(|session| world.member.clients.engine.is_local(session)), [false, true]);
 }
 
 #[test]

@@ -186,5 +186,5 @@ fn a_write_whose_zxid_is_the_active_configuration_version_is_no_reconfig() {
     let mut world = setup.lead();
     world.begin_handshake(0, 0, 0);
     assert_eq!(world.unlogged.last().unwrap().0, z(1));
-    assert!(!world.member.role.as_leader().leader.reconfigures());
+    assert!(!world.leading().leader.reconfigures());
 }

@@ -209,7 +209,7 @@ fn a_leader_expires_no_session_while_it_can_renew_no_lease() {
             if answers_rounds {
                 world.answer_pings(2);
             }
-            if world.member.engine.sessions.standing(session) != crate::state::engine::Standing::Alive {
+            if world.member.clients.engine.sessions.standing(session) != crate::state::engine::Standing::Alive {
                 return assert!(answers_rounds);
             }
         }
@@ -312,7 +312,7 @@ fn expiry_ms(is_early: bool, rejoins_with: Option<Vec<Field>>) -> i64 {
         world.join(2, kind::FOLLOWERINFO);
         world.peer_extends(2, fields);
     }
-    while world.member.engine.sessions.standing(SESSION) == crate::state::engine::Standing::Alive
+    while world.member.clients.engine.sessions.standing(SESSION) == crate::state::engine::Standing::Alive
         && world.now_ms < 20_000
     {
         world.answer_pings(3);
@@ -363,7 +363,7 @@ fn a_client_whose_proofs_all_come_too_late_keeps_its_session_and_is_sent_elsewhe
         }
         assert_eq!(world.is_closed(client), !is_served);
 
-        let (expires_ms, _) = world.member.engine.sessions.expiries().next().unwrap();
+        let (expires_ms, _) = world.member.clients.engine.sessions.expiries().next().unwrap();
         assert_eq!(expires_ms > 9_000, !is_served, "only a client that waits is excused: {expires_ms}");
     }
 }

@@ -19,7 +19,7 @@ fn a_barrier_holds_back_outputs_and_defers_inputs() {
     world.leader_sends(kind::NEWLEADER, z(0), &[]);
     world.input(Input::Shutdown);
     assert!(matches!(world.outputs[..], [Output::Job(Job::WriteEpoch(EpochFile::Accepted, 1))]));
-    assert!(!world.member.wants_packets() && world.member.next_deadline() == world.member.next_heartbeat_ms);
+    assert!(!world.member.wants_packets() && world.member.next_deadline() == world.member.timers.next_heartbeat_ms);
     // The deferred inputs run until the next barrier.
     world.finish_job(Done::Saved);
     assert!(matches!(world.outputs[1..], [Output::Send { .. }, Output::Job(Job::WriteEpoch(EpochFile::Current, 1))]));

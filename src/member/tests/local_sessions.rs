@@ -116,13 +116,13 @@ fn a_local_session_is_resumed_and_expired_by_its_own_server() {
 fn local_sessions_expire_in_one_sweep_however_many_are_due() {
     let mut world = with_local_sessions(false).lead();
     let (client, _) = world.handshake(0, None);
-    (1..=2_500).for_each(|id| drop(world.member.engine.local_sessions.track(id, 60_000, 0)));
+    (1..=2_500).for_each(|id| drop(world.member.clients.engine.local_sessions.track(id, 60_000, 0)));
     world.advance(59_000);
     world.wake();
     assert!(world.is_closed(client));
-    assert_eq!(world.member.engine.local_sessions.len(), 2_500);
+    assert_eq!(world.member.clients.engine.local_sessions.len(), 2_500);
     world.advance(2_500);
-    assert!(world.member.engine.local_sessions.is_empty());
+    assert!(world.member.clients.engine.local_sessions.is_empty());
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_follower_closes_a_local_session_after_its_forwarded_writes() {
     follower.leader_sends(kind::SYNC, Zxid::ZERO, &[]);
     follower.wake();
     assert_eq!(follower.results(client), [(1, ErrorCode::OK), (2, ErrorCode::OK)]);
-    assert!(follower.is_closed(client) && follower.member.engine.local_sessions.is_empty());
+    assert!(follower.is_closed(client) && follower.member.clients.engine.local_sessions.is_empty());
 }
 
 #[test]

@@ -31,15 +31,18 @@ mod ordering;
 mod oversize;
 mod sequences;
 mod sessions;
+mod shared_replies;
 mod sickness;
 mod slow_clients;
 mod statistics;
 mod watches;
 
 use super::*;
-use crate::consensus::zab::{LinkId, Packet, Times, kind};
+use crate::consensus::zab::{LinkId, Packet, ServerId, Times, kind};
 use crate::disk::{EpochFile, Epochs};
-use crate::reactor::{LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Submission, Turn, Wanted};
+use crate::reactor::{
+    CloseReason, Delivery, Item, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Submission, Turn, Wanted,
+};
 use crate::telemetry::metrics::{self, Provider, Readings};
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::acl::AclEntry;

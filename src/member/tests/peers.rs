@@ -48,6 +48,15 @@ impl Setup {
 }
 
 impl World {
+    pub fn quorum(&mut self) -> &mut Quorum {
+        self.member.quorum.as_mut().expect("this server is standalone")
+    }
+
+    pub fn leading(&mut self) -> &mut Leading {
+        let Role::Leading(leading) = &mut self.member.role else { panic!("this server does not lead") };
+        leading
+    }
+
     /// The leader of an ensemble of one, in epoch 1.
     pub fn sole_leader() -> World {
         Setup::ensemble(&[1], &[]).lead()

@@ -90,7 +90,7 @@ fn session_moved_closes_the_connection_without_a_reply() {
     for op in [OpCode::CREATE, OpCode::MULTI] {
         let client = world.connect(0);
         let session = world.session(client);
-        world.member.engine.sessions.set_owner(session, 7);
+        world.member.clients.engine.sessions.set_owner(session, 7);
         match op {
             OpCode::CREATE => world.create(client, 1, "/a", 0),
             _ => world.send(client, 1, op, &MultiHeader { op: -1, done: true, err: -1 }),
@@ -150,7 +150,7 @@ fn order_2_session_moved_withdraws_the_reads_before_the_write() {
     let session = world.session(client);
     world.create(client, 1, "/a", 0);
     world.get(client, 2, "/a", false);
-    world.member.engine.sessions.set_owner(session, 7);
+    world.member.clients.engine.sessions.set_owner(session, 7);
     world.create(client, 3, "/b", 0);
     world.settle();
     assert_eq!(xids(&world.replies(client)), [1]);
@@ -166,7 +166,7 @@ fn close_session_is_accepted_after_the_session_has_moved() {
     world.create(client, 1, "/a", 1);
     world.settle();
     world.replies(client);
-    world.member.engine.sessions.set_owner(session, 7);
+    world.member.clients.engine.sessions.set_owner(session, 7);
     world.close_session(client, 2);
     world.settle();
     assert_eq!(world.results(client), [(2, ErrorCode::OK)]);

@@ -135,13 +135,31 @@ fn a_distant_member_with_short_sessions_delays_the_election_by_at_most_half_of_s
             let confirmation = Field::Confirmation { sent_ms: world.now_ms - round_trip_ms, quorum_age_ms: 0 };
             world.peer_extends(world.leader_link(), vec![confirmation]);
         }
-        assert_eq!(world.member.needed_leader_timeout_ms(), needed_ms);
+
+        let Member { quorum, clients: Clients { leases, .. }, settings, .. } = &world.member;
+        assert_eq!(quorum.as_ref().unwrap().leader_timeout_for(leases.round_trip_ms(), leases, settings), needed_ms);
     }
 
     world.peer_extends(world.leader_link(), vec![Field::LeaderTimeout(60_000)]);
     for (silent_ms, mode) in [(2_450, Mode::Following), (50, Mode::Looking)] {
         leader_is_silent(&mut world, silent_ms, true);
         assert_eq!(world.status.mode, mode);
+    }
+}
+
+#[test]
+fn a_lag_that_only_the_answer_shows_delays_the_election_too() {
+    for (answer_ms, silent_ms) in [(52, 1_050), (53, 1_450)] {
+        let mut world = World::extended_follower();
+        world.resume(0);
+        world.advance(500);
+        world.advance(answer_ms);
+        voter_reports(&mut world, 3, true, 0);
+
+        leader_is_silent(&mut world, silent_ms - 600, true);
+        assert_eq!(world.status.mode, Mode::Following, "{answer_ms}");
+        leader_is_silent(&mut world, 50, true);
+        assert_eq!(world.status.mode, Mode::Looking, "{answer_ms}");
     }
 }
 

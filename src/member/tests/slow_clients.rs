@@ -25,8 +25,8 @@ fn wait(world: &mut World, ms: i64) {
 /// The client's socket takes up to `room` bytes. Returns how many it got.
 fn read(world: &mut World, client: Client, mut room: usize) -> usize {
     world.offer(client, &[]);
-    let written = world.reactors[0].write_output(client.number, |bytes| {
-        let count = bytes.len().min(room);
+    let written = world.reactors[0].write_output(client.number, |parts| {
+        let count = parts.iter().map(|part| part.len()).sum::<usize>().min(room);
         room -= count;
         Ok::<_, ()>(count)
     });

@@ -85,7 +85,7 @@ fn srst_resets_counters_unless_prometheus_reads_them() {
         let client = world.connect(0);
         world.create(client, 1, "/a", 0);
         world.settle();
-        world.member.engine.over_quota.insert("a".into(), 1);
+        world.member.clients.engine.over_quota.insert("a".into(), 1);
         world.reactors[0].stats.refused = 1;
         assert_ne!(world.member.proposal_sizes(), Some([-1; 3]));
         world.member.reset_readings();
@@ -103,7 +103,7 @@ fn srst_resets_counters_unless_prometheus_reads_them() {
 #[test]
 fn the_counters_of_the_engine_survive_a_change_of_role() {
     let mut world = World::follower();
-    world.member.engine.over_quota.insert("a".into(), 2);
+    world.member.clients.engine.over_quota.insert("a".into(), 2);
     assert_eq!(world.counter(metrics::QUOTA_EXCEEDED_ERROR_PER_NAMESPACE), 2);
     world.peer_closes(world.leader_link());
     assert_eq!(world.counter(metrics::QUOTA_EXCEEDED_ERROR_PER_NAMESPACE), 2);

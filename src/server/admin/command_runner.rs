@@ -307,8 +307,11 @@ impl CommandRunner {
         let mut answers = Vec::new();
         for mailbox in &self.driver.mailboxes {
             let (to, from) = oneshot::channel();
-            let (query, driver) = (query.clone(), self.driver.clone());
-            mailbox.query(Box::new(move |reactor| drop(to.send(query(reactor, &driver)))));
+            let query = query.clone();
+            // A query that a stopped reactor leaves in its mailbox must not keep the driver alive.
+            let driver = Arc::downgrade(&self.driver);
+            mailbox
+                .query(Box::new(move |reactor| drop(driver.upgrade().map(|driver| to.send(query(reactor, &driver))))));
             answers.extend(from.await);
         }
         answers

@@ -3,6 +3,7 @@
 use crate::config::Config;
 use crate::os::platform::{self, Memory};
 use crate::policy::guard::Budget;
+use crate::server::threads::sleep;
 use crate::server::{ServerError, thread};
 use crate::survey::Resources;
 use std::sync::Arc;
@@ -42,22 +43,21 @@ pub(in crate::server) fn warn_without_budget(config: &Config) {
     }
 }
 
-pub(in crate::server) fn start(
-    budget: Arc<Budget>,
-    is_closed: impl Fn() -> bool + Send + 'static,
-) -> Result<(), ServerError> {
+pub(in crate::server) fn start(budget: Arc<Budget>) -> Result<(), ServerError> {
     let run = move || {
-        while !is_closed() {
+        loop {
             let mut resources = resources(budget.memory());
             let mut has_warned = false;
 
-            for _ in (0..INTERVALS_PER_ROUND).take_while(|_| !is_closed()) {
+            for _ in 0..INTERVALS_PER_ROUND {
                 resources.memory_bytes = platform::resident_bytes().unwrap_or(0);
                 if let Some(warning) = resources.memory_warning().filter(|_| !has_warned) {
                     tracing::warn!("this server {warning}");
                     has_warned = true;
                 }
-                std::thread::sleep(INTERVAL);
+                if !sleep(INTERVAL) {
+                    return;
+                }
             }
         }
     };

@@ -4,6 +4,7 @@
 pub(super) mod command_runner;
 mod health;
 pub(super) mod http;
+mod listener;
 pub(super) mod memory_watch;
 pub(super) mod monitor;
 pub(super) mod scrape;

@@ -2,39 +2,36 @@
 //! other requests as Apache ZooKeeper does. It runs on one thread, and limits the number of connections.
 
 use super::HttpEndpoint;
-use super::command_runner::Output;
+use super::listener::Listener;
 use super::monitor::Monitor;
 use crate::config::Config;
 use crate::os::resolver::look_up;
 use crate::server::net::addresses::{bind, configured_address};
 use crate::server::net::endpoint::Endpoint;
-use crate::server::net::limits::{Connections, PortKind};
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::Https;
-use crate::server::{ServerError, thread};
+use crate::server::{ServerError, task_thread};
 use crate::telemetry::admin::prometheus::CONTENT_TYPE;
-use hyper::header::{ALLOW, CONTENT_TYPE as TYPE, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{Method, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
 use std::collections::HashSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 
-/// The maximum number of connections. Further ones are closed at once, so that they do not wait behind a caller that
-/// holds many.
-const CONNECTIONS_MAX: usize = 256;
-/// The maximum number of connections from one IP address.
-const CONNECTIONS_OF_ADDRESS_MAX: usize = 32;
-/// A connection without a request for so long is closed.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// The maximum size of a request line with its headers, in bytes.
-const HEAD_MAX: usize = 16 << 10;
-/// Pause after a failed accept. The usual cause is a lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const LISTENER: Listener = Listener {
+    name: "metrics port",
+    connections_of_address_max: 32,
+    head_bytes_max: 16 << 10,
+    headers_max: 100,
+    idle: Some(Duration::from_secs(90)),
+    sends_hsts: false,
+};
 
 /// The kind of response that a request gets.
 #[derive(Debug, PartialEq, Eq)]
@@ -90,66 +87,31 @@ fn open(host: &str, address: SocketAddr, https: Option<Arc<Https>>) -> Result<Po
 
 /// Serves the ports on a new thread. Returns the address of the first one.
 pub fn start(ports: Vec<Port>, monitor: Arc<Monitor>) -> Result<SocketAddr, ServerError> {
-    let failed = |error| ServerError::System { what: "metrics endpoint", error };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
+    let mut tasks = Vec::new();
     let first = ports[0].1;
     for Port(listener, address, https) in ports {
         tracing::info!(%address, https = https.as_ref().map(|_| true), "serving Prometheus metrics at /metrics");
         https.iter().for_each(|https| https.register(&monitor.driver.live, None));
-        runtime.spawn(accept(listener, https, monitor.clone()));
+        tasks.push(LISTENER.serve(listener, Router::new().fallback(respond).with_state(monitor.clone()), https));
     }
-    thread("metrics".into(), move || runtime.block_on(std::future::pending::<()>())).map(|_| first)
+
+    task_thread("metrics", async { JoinSet::from_iter(tasks).join_all().await }).map(|()| first)
 }
 
-async fn accept(mut listener: NamedPort, https: Option<Arc<Https>>, monitor: Arc<Monitor>) {
-    https.clone().map(Https::watch).map(tokio::spawn);
-    let limits = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
-    loop {
-        let (socket, peer) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "accept failed on the metrics port");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        let Some(permit) = limits.admit(peer.ip()).filter(|_| PortKind::Http.may_keep(&socket)) else {
-            tracing::debug!(%peer, "too many connections to the metrics port");
-            continue;
-        };
-        let (monitor, https) = (monitor.clone(), https.clone());
-        tokio::spawn(async move {
-            let Some(socket) = Https::accept(https.as_deref(), socket, peer.ip()).await else { return };
-            let service = service_fn(|request| respond(request, &monitor));
-            let mut server = http1::Builder::new();
-            server.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_MAX);
-            if let Err(error) = server.serve_connection(TokioIo::new(socket), service).await {
-                tracing::debug!(%error, "a connection to the metrics port failed");
-            }
-            drop(permit);
-        });
+async fn respond(State(monitor): State<Arc<Monitor>>, method: Method, uri: Uri) -> Response {
+    match answer(&method, uri.path(), uri.query().unwrap_or("")) {
+        Answer::Readings(names) => match monitor.scrape(names).await {
+            Ok(output) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::new(output)).into_response(),
+            Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into_response(),
+        },
+        Answer::Options => [(header::ALLOW, "GET, HEAD, POST, TRACE, OPTIONS")].into_response(),
+        Answer::Refused(status) => status.into_response(),
     }
-}
-
-async fn respond<B>(request: Request<B>, monitor: &Arc<Monitor>) -> io::Result<Response<Output>> {
-    let mut response = Response::new(Output::from(String::new()));
-    match answer(request.method(), request.uri().path(), request.uri().query().unwrap_or("")) {
-        Answer::Readings(names) => {
-            response.headers_mut().insert(TYPE, HeaderValue::from_static(CONTENT_TYPE));
-            *response.body_mut() = monitor.scrape(names).await?;
-        }
-        Answer::Options => {
-            response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD, POST, TRACE, OPTIONS"));
-        }
-        Answer::Refused(status) => *response.status_mut() = status,
-    }
-    Ok(response)
 }
 
 /// Chooses the same response as Apache ZooKeeper (`io.prometheus.client.exporter.MetricsServlet` in Jetty).
 fn answer(method: &Method, path: &str, query: &str) -> Answer {
     match *method {
-        Method::TRACE => Answer::Refused(StatusCode::FORBIDDEN),
         _ if path != "/metrics" => Answer::Refused(StatusCode::NOT_FOUND),
         Method::GET | Method::HEAD | Method::POST => Answer::Readings(names(query)),
         Method::OPTIONS => Answer::Options,
@@ -197,8 +159,6 @@ mod tests {
             (Method::OPTIONS, "/metrics", 200),
             (Method::PUT, "/metrics", 405),
             (Method::DELETE, "/metrics", 405),
-            (Method::TRACE, "/metrics", 403),
-            (Method::TRACE, "/", 403),
             (Method::GET, "/", 404),
             (Method::GET, "/metrics/", 404),
             (Method::GET, "/metrics/x", 404),

@@ -9,6 +9,7 @@ use crate::os::platform;
 use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
 use crate::server::driver::Driver;
 use crate::server::live::{Part, Reload};
+use crate::server::threads::{disk_thread, sleep};
 use crate::server::{ServerError, locked};
 use crate::state::tree::Tree;
 use hashbrown::HashMap;
@@ -25,12 +26,8 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
     meter.set_limits(config);
     driver.live.register(&meter);
 
-    crate::server::thread("budgets".into(), move || {
-        loop {
-            std::thread::sleep(INTERVAL);
-            if meter.driver.status().is_stopping {
-                return;
-            }
+    disk_thread("budgets".into(), move || {
+        while sleep(INTERVAL) && !meter.driver.status().is_stopping {
             if meter.driver.budget.is_limited() {
                 meter.measure();
             }
@@ -160,7 +157,8 @@ fn advice(shortage: Shortage) -> &'static str {
         Shortage::Memory => "writes that add data are refused until nodes are deleted (memoryBudgetInMb)",
         Shortage::Disk => {
             "writes that add data are refused until old snapshots and logs are purged (diskBudgetInMb; \
-             the admin server's snapshot command writes a new snapshot, which lets a purge remove older files)"
+             the admin server's snapshot command writes a new snapshot, which lets a purge remove older files; \
+             if the files that a purge retains exceed the budget, raise it and run `oxkeeper reload`)"
         }
         Shortage::Reserve => "writes that add data are refused until the disk has more free space (diskReserveInMb)",
     }

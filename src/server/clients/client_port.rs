@@ -7,6 +7,7 @@ use crate::server::net::addresses::{configured_address, socket_at};
 use crate::server::net::named_port::{NamedPort, can_move};
 use crate::server::net::own_names::{RETRY_PAUSE, STALE_NAME_TIMEOUT, client_hosts, is_foreign, is_name};
 use crate::server::net::port_moves::Moves;
+use crate::server::threads::sleep;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
@@ -84,7 +85,7 @@ impl ClientPort {
     }
 
     fn accept_at(&self, listener: Option<NamedPort>) {
-        // This fails only if the accepting thread has ended, in which case the process is exiting.
+        // This fails only if the accepting thread has ended, in which case the server has stopped.
         let _ = self.listeners.send(listener);
     }
 
@@ -111,7 +112,9 @@ impl ClientPort {
             match self.move_to(&client) {
                 // The name may still resolve to this server's previous address.
                 Err(error) if is_foreign(&error) && is_name(client.host.as_str()) && Instant::now() < deadline => {
-                    std::thread::sleep(RETRY_PAUSE);
+                    if !sleep(RETRY_PAUSE) {
+                        return;
+                    }
                     retry = Some((client, deadline));
                 }
                 Ok(None) => {}
@@ -180,7 +183,9 @@ fn retry_while_in_use(open: impl Fn() -> io::Result<TcpListener>) -> io::Result<
     loop {
         match open() {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
-                std::thread::sleep(Duration::from_millis(5));
+                if !sleep(Duration::from_millis(5)) {
+                    return Err(error);
+                }
             }
             opened => return opened,
         }

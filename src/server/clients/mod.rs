@@ -15,6 +15,7 @@ use super::driver::Driver;
 use super::net::endpoint::Endpoint;
 use super::net::limits::Connections;
 use super::net::port_moves::Moves;
+use super::threads::{Group, disk_thread, task_thread};
 use super::{ServerError, provider_of, thread};
 use crate::config::Config;
 use crate::policy::guard::{Budget, PrefixRates};
@@ -22,12 +23,10 @@ use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::reactor::{Linearizable, Settings};
 use crate::security::auth::Policy;
 use crate::security::auth::sasl::Logins;
-use crate::telemetry::log_output;
 use crate::telemetry::talkers;
 use client_port::{ClientPort, Listeners};
 use reactor_thread::ReactorShared;
 use secure_port::{HandshakeThread, SecurePort};
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -87,8 +86,7 @@ impl Ports {
         });
         if let Some((_, port, handshakes)) = self.secure {
             driver.live.register(&handshakes.stores);
-            let shared = shared.clone();
-            run_or_exit("tls".into(), "the TLS listener", move || handshakes.run(shared))?;
+            task_thread("tls", handshakes.run(shared.clone()))?;
             if config.reconfig_enabled {
                 let runner = runner.clone();
                 let follow = move || port.follow(&secure_moves, |address| runner.set_secure_client_address(address));
@@ -105,8 +103,13 @@ impl Ports {
         (0..driver.mailboxes.len()).try_for_each(|id| {
             let shared = shared.clone();
             let listeners = listeners.take();
-            let run = move || reactor_thread::run(id, shared, listeners);
-            run_or_exit(format!("reactor-{id}"), "a client I/O thread", run)
+            let run = move || {
+                if let Err(error) = reactor_thread::run(id, shared, listeners) {
+                    Group::current().fail(ServerError::of_this_thread(error));
+                }
+            };
+            // A reactor may write the log.
+            disk_thread(format!("reactor-{id}"), run).map(drop)
         })
     }
 }
@@ -116,20 +119,6 @@ pub(super) fn endpoints(config: &Config) -> Result<Vec<Endpoint>, ServerError> {
     let secure = first_context(config)?.and(client_port::secure_address(config));
     let ports = [("secureClientPort", secure), ("clientPort", client_port::plain_address(config)?)];
     Ok(ports.into_iter().filter_map(|(key, address)| Some(Endpoint::at(key, address?, true))).collect())
-}
-
-fn run_or_exit(
-    name: String,
-    what: &'static str,
-    run: impl FnOnce() -> io::Result<()> + Send + 'static,
-) -> Result<(), ServerError> {
-    let run = move || {
-        if let Err(error) = run() {
-            tracing::error!(%error, "{what} failed; exiting");
-            log_output::exit(1);
-        }
-    };
-    thread(name, run).map(drop)
 }
 
 pub(super) fn reactor_settings(

@@ -48,7 +48,7 @@ impl SecurePort {
 
     /// Passes a connection of the unified port to the handshake thread, which detects whether it uses TLS.
     pub fn detect_tls(&self, socket: std::net::TcpStream, peer: SocketAddr, permit: Admitted) {
-        // The thread ends with the process.
+        // The thread ends with the server.
         let _ = self.unified.send((socket, peer, permit));
     }
 }
@@ -103,9 +103,8 @@ fn handshake_timeout(permit: &Admitted) -> Duration {
 }
 
 impl HandshakeThread {
-    /// Runs handshakes until the process ends.
-    pub fn run(mut self, reactors: Arc<ReactorShared>) -> io::Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    /// Runs handshakes until the future is dropped.
+    pub async fn run(mut self, reactors: Arc<ReactorShared>) {
         let shared = Arc::new(Shared {
             reactors,
             stores: self.stores.clone(),
@@ -115,20 +114,19 @@ impl HandshakeThread {
             checks_names: self.config.ssl_hostname_verification && self.config.ssl_client_hostname_verification,
             reverse_dns: self.config.ssl_allow_reverse_dns_lookup,
         });
-        runtime.block_on(async move {
-            tokio::spawn(shared.clone().listen(self.listeners, Connections::of_port(true)));
-            // The stores are always reloaded, because Apache ZooKeeper reads them for each connection
-            // (`NettyServerCnxnFactory.initSSL`).
-            tokio::spawn(self.stores.watch());
-            while let Some((socket, peer, permit)) = self.incoming.recv().await {
-                match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
-                    Ok(socket) => drop(tokio::spawn(shared.clone().detect_tls(socket, peer, permit))),
-                    Err(error) => shared.reactors.socket_failed(peer, &error),
-                }
+
+        tokio::spawn(shared.clone().listen(self.listeners, Connections::of_port(true)));
+        // The stores are always reloaded, because Apache ZooKeeper reads them for each connection
+        // (`NettyServerCnxnFactory.initSSL`).
+        tokio::spawn(self.stores.watch());
+        while let Some((socket, peer, permit)) = self.incoming.recv().await {
+            match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
+                Ok(socket) => drop(tokio::spawn(shared.clone().detect_tls(socket, peer, permit))),
+                Err(error) => shared.reactors.socket_failed(peer, &error),
             }
-            // Without port unification the channel closes, but the tasks of the secure port must keep running.
-            std::future::pending().await
-        })
+        }
+        // Without port unification the channel closes, but the tasks of the secure port must keep running.
+        std::future::pending().await
     }
 }
 

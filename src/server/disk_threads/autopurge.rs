@@ -5,7 +5,8 @@ use crate::config::Config;
 use crate::disk::FolderLock;
 use crate::os::clock::Clock;
 use crate::policy::guard::Budget;
-use crate::server::{ServerError, thread};
+use crate::server::ServerError;
+use crate::server::threads::{disk_thread, sleep};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,14 +33,14 @@ pub(in crate::server) fn before_start(config: &Config, clock: Clock) {
 pub(in crate::server) fn start(snapshotter: Arc<Snapshotter>, budget: Arc<Budget>) -> Result<(), ServerError> {
     let storage = snapshotter.storage().clone();
 
-    thread("purge".into(), move || {
+    disk_thread("purge".into(), move || {
         let is_short = || budget.lacks_disk() || storage.is_space_short();
         while !snapshotter.is_closed() {
             let (purged_at, written) = (Instant::now(), snapshotter.written());
             let rule @ (interval, _) = storage.purge_rule();
             let is_current = || storage.purge_rule() == rule;
             if interval.is_zero() {
-                std::thread::sleep(CHECK_INTERVAL);
+                sleep(CHECK_INTERVAL);
                 continue;
             }
 
@@ -47,7 +48,7 @@ pub(in crate::server) fn start(snapshotter: Arc<Snapshotter>, budget: Arc<Budget
             // Only a new snapshot makes more files obsolete.
             let is_urgent = || snapshotter.written() > written && is_short();
             while purged_at.elapsed() < interval && is_current() && !is_urgent() && !snapshotter.is_closed() {
-                std::thread::sleep(CHECK_INTERVAL);
+                sleep(CHECK_INTERVAL);
             }
         }
     })
@@ -60,8 +61,8 @@ fn purge_paced(snapshotter: &Snapshotter, is_wanted: impl Fn() -> bool, has_time
     let mut job = snapshotter.storage().begin_purge();
     loop {
         // Waiting for the lock would end the pauses of a running snapshot.
-        while snapshotter.is_busy() && has_time() {
-            std::thread::sleep(CHECK_INTERVAL / 10);
+        while snapshotter.is_busy() && has_time() && !snapshotter.is_closed() {
+            sleep(CHECK_INTERVAL / 10);
         }
         // No step runs during a TRUNC or SNAP sync.
         let (lock, step_began) = (snapshotter.lock(), Instant::now());
@@ -69,6 +70,6 @@ fn purge_paced(snapshotter: &Snapshotter, is_wanted: impl Fn() -> bool, has_time
             return;
         }
         drop(lock);
-        std::thread::sleep((step_began.elapsed() * PAUSE_FACTOR).min(CHECK_INTERVAL));
+        sleep((step_began.elapsed() * PAUSE_FACTOR).min(CHECK_INTERVAL));
     }
 }

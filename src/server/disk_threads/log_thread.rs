@@ -81,7 +81,7 @@ impl Log {
         let mut held = self.hold()?;
         if let Some(flushed) = flushed {
             self.flush(&mut held, &entries)?;
-            // A caller that has stopped waiting either requests another flush or ends the process.
+            // A caller that has stopped waiting either requests another flush or ends the server.
             let _ = flushed.send(());
         } else if !entries.is_empty() {
             held.log.write(&entries, |group| self.acknowledge(group))?;

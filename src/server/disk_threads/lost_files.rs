@@ -8,6 +8,7 @@ use super::snapshots::Snapshotter;
 use crate::config::Config;
 use crate::disk::procedures::{Journal, Observed};
 use crate::disk::{self, Dirs, FolderLock, Loss, RealDisk, StoreError};
+use crate::server::threads::{Group, sleep};
 use crate::server::{ServerError, locked, thread};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -78,7 +79,7 @@ impl Rescue {
                 && !self.snapshotter.is_busy()
                 && self.host.is_synced();
             match self.check() {
-                // `Server::wait` saves the state once the log thread has ended.
+                // The log thread saves the state once it has closed the log.
                 Some(Loss::Active(_)) => return self.host.close(),
                 Some(Loss::Closed(path)) if may_repair => {
                     tracing::warn!(
@@ -92,7 +93,9 @@ impl Rescue {
                 }
                 _ => {}
             }
-            std::thread::sleep(CHECK_INTERVAL);
+            if !sleep(CHECK_INTERVAL) {
+                return;
+            }
         }
     }
 
@@ -106,9 +109,9 @@ impl Rescue {
         loss
     }
 
-    /// Saves the state if files are lost. The log thread must have ended. Returns an error if the state could not be
-    /// saved, or if the loss is what stopped the server.
-    pub(in crate::server) fn save_if_lost(&self, lock: Option<FolderLock>) -> Result<(), StoreError> {
+    /// Saves the state if files are lost. The log must be closed. Returns an error if the state could not be
+    /// saved, or if the loss is what stopped the server. `lock` becomes that of the new directories.
+    pub(in crate::server) fn save_if_lost(&self, lock: &mut Option<FolderLock>) -> Result<(), StoreError> {
         let Some(Loss::Active(path) | Loss::Closed(path)) = self.check() else { return Ok(()) };
         tracing::error!(
             path = %path.display(),
@@ -117,9 +120,14 @@ impl Rescue {
         );
         self.host.close();
         self.host.apply_logged();
+        // After a fatal error, the core has applied nothing.
+        if Group::current().is_cancelled() {
+            return Ok(());
+        }
+
         let _no_other_snapshot = self.snapshotter.lock();
-        drop(lock);
-        let outcome = match self.save_with_retries() {
+        *lock = None;
+        let outcome = match self.save_with_retries(lock) {
             Ok(_) if self.stop_requested.load(Ordering::Relaxed) => return Ok(()),
             Ok(snapshot) => {
                 let source = io::Error::other(format!("the state is saved in {}", snapshot.display()));
@@ -131,14 +139,17 @@ impl Rescue {
         Err(StoreError::Folder { path, why: format!("removed, renamed or replaced while the server ran. {outcome}") })
     }
 
-    fn save_with_retries(&self) -> Result<PathBuf, String> {
+    fn save_with_retries(&self, lock: &mut Option<FolderLock>) -> Result<PathBuf, String> {
         if !self.snapshotter.has_whole_tree() {
             return Err("this member was not synchronized with a leader".into());
         }
         let (mut attempts, mut staged) = (0, None);
         loop {
             let error = match self.save(&mut staged) {
-                Ok(snapshot) => return Ok(snapshot),
+                Ok((snapshot, new_lock)) => {
+                    *lock = Some(new_lock);
+                    return Ok(snapshot);
+                }
                 Err(error) => error,
             };
             let may_give_up = self.is_member || self.stop_requested.load(Ordering::Relaxed);
@@ -159,7 +170,7 @@ impl Rescue {
 
     /// Makes the state in memory the only content of the data directories. Returns the snapshot's path. The files that
     /// an earlier attempt has `staged` are reused if possible, because they may be the only durable copy.
-    fn save(&self, staged: &mut Option<(PathBuf, Journal)>) -> Result<PathBuf, StoreError> {
+    fn save(&self, staged: &mut Option<(PathBuf, Journal)>) -> Result<(PathBuf, FolderLock), StoreError> {
         let dirs = &self.dirs;
         let created: Vec<_> = [&dirs.snapshots, &dirs.logs].into_iter().filter(|dir| !dir.is_dir()).collect();
         dirs.open(&RealDisk, true)?;
@@ -169,7 +180,7 @@ impl Rescue {
             }
         }
         // Another server may have started on the new directories.
-        let _lock = FolderLock::take(dirs)?;
+        let lock = FolderLock::take(dirs)?;
         let (storage, now_ms) = (self.snapshotter.storage(), jiff::Timestamp::now().as_millisecond());
         let state = storage.rescue_state(&locked(&self.observed), self.host.persistent_state(), self.host.is_partial());
         let usable = staged.take().filter(|(_, journal)| storage.can_install_rescue(journal).unwrap_or(false));
@@ -192,6 +203,6 @@ impl Rescue {
         backup.map_or_else(|| "DISPLACED".into(), |dir| crate::config::shell_word(dir)),
          storage.config().tool_argument()
                 );
-        Ok(snapshot.clone())
+        Ok((snapshot.clone(), lock))
     }
 }

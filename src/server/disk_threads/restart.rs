@@ -1,5 +1,4 @@
-//! Handles fatal errors. After a full disk or lost data files, the process restarts itself. After any other failure, it
-//! exits with the code that Apache ZooKeeper uses.
+//! Lets a program restart itself after a full disk or lost data files. Only the program calls this, never a server.
 
 use super::lost_files::USE_LOST_FILE;
 use crate::config::Config;
@@ -9,7 +8,6 @@ use crate::os::clock::Clock;
 use crate::os::platform;
 use crate::server::ServerError;
 use crate::telemetry::log_output;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The environment variable that makes the restarted process wait for disk space. Its value names the failed operation.
@@ -18,22 +16,11 @@ const DISK_WAS_FULL: &str = "OXKEEPER_DISK_WAS_FULL";
 /// be small.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// Changed only before the server's threads start.
-static MAY_RESTART: AtomicBool = AtomicBool::new(true);
-
-/// Makes [`start_over`] return for every error.
-pub(crate) fn forbid_restart() {
-    MAY_RESTART.store(false, Ordering::Relaxed);
-}
-
 /// Executes this program again in the same process, if `error` is a full disk or lost data files whose state has been
 /// saved. That closes all connections and discards all state that is not on disk. Returns for any other error, or if
 /// the exec fails.
 pub fn start_over(error: &ServerError) {
     use std::os::unix::process::CommandExt;
-    if !MAY_RESTART.load(Ordering::Relaxed) {
-        return;
-    }
     let Ok(program) = std::env::current_exe().map(platform::executable_path) else { return };
     let mut arguments = std::env::args_os();
     let mut command = std::process::Command::new(program);
@@ -89,10 +76,4 @@ pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl 
 fn volume_bytes(dirs: &Dirs) -> u64 {
     let sizes = [&dirs.snapshots, &dirs.logs].into_iter().filter_map(|dir| rustix::fs::statvfs(dir).ok());
     sizes.map(|size| size.f_blocks.saturating_mul(size.f_frsize)).min().unwrap_or(u64::MAX)
-}
-
-/// Restarts or exits the process. For threads that cannot return their error, because no other thread joins them.
-pub(in crate::server) fn restart_or_exit(error: &ServerError) -> ! {
-    start_over(error);
-    log_output::exit(error.exit_code())
 }

@@ -8,15 +8,14 @@ use super::snapshots::Snapshotter;
 use crate::disk::StoreError;
 use crate::disk::procedures::{Damage, Findings};
 use crate::os::platform;
-use crate::server::{ServerError, thread};
+use crate::server::ServerError;
+use crate::server::threads::{self, disk_thread};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// The longest sleep before the thread notices that the server has closed.
-const SLEEP_MAX: Duration = Duration::from_millis(250);
 /// The pause after a pass that found damage or was not completed, unless `scrub.interval` is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Time between two checks whether the transactions of a closed log have been applied.
@@ -46,7 +45,7 @@ pub(in crate::server) fn start(
     if interval.is_zero() {
         return Ok(());
     }
-    thread("scrub".into(), move || scrubber.run(interval)).map(drop)
+    disk_thread("scrub".into(), move || scrubber.run(interval)).map(drop)
 }
 
 impl Scrubber {
@@ -64,19 +63,14 @@ impl Scrubber {
 
     /// Returns false if the server has closed.
     fn sleep(&self, time: Duration) -> bool {
-        let end = Instant::now() + time;
-        while !self.host.is_closed() {
-            let Some(left) = end.checked_duration_since(Instant::now()) else { return true };
-            std::thread::sleep(left.min(SLEEP_MAX));
-        }
-        false
+        threads::sleep(time) && !self.host.is_closed()
     }
 
     /// Whether the tree holds committed transactions only, so that it may replace files.
     fn is_serving(&self) -> bool {
         let mut is_serving = !self.snapshotter.storage().config().is_quorum();
         self.host.with_serving_epoch(&mut |_| is_serving = true);
-        is_serving && !self.host.is_closed()
+        is_serving && !self.host.is_closed() && !self.snapshotter.is_closed()
     }
 
     /// Returns whether all files were verified and are intact.

@@ -5,9 +5,10 @@ use super::Host;
 use crate::disk::procedures::{Snapshot, Storage};
 use crate::disk::{LiveFiles, Loss, RealDisk, StoreError};
 use crate::os::platform;
+use crate::server::ServerError;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
+use crate::server::threads::{Group, disk_thread};
 use crate::state::tree::Tree;
-use crate::telemetry::log_output;
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 pub struct Snapshotter {
     host: Arc<dyn Host>,
     storage: Storage<RealDisk>,
+    group: Arc<Group>,
     running: AtomicBool,
     /// Another thread waits for the snapshot lock, so a background snapshot does not pause.
     is_awaited: AtomicBool,
@@ -69,6 +71,7 @@ impl Snapshotter {
             files: LiveFiles::new(storage.dirs().clone()),
             host,
             storage,
+            group: Group::current(),
             running: AtomicBool::new(false),
             is_awaited: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
@@ -89,7 +92,7 @@ impl Snapshotter {
         self.files.expect_files(self.host.tree().read(Tree::zxid))
     }
 
-    /// Closes the server and returns true if a data directory or the open log is lost. `Server::wait` then saves the
+    /// Closes the server and returns true if a data directory or the open log is lost. The log thread then saves the
     /// state.
     pub(in crate::server) fn close_if_files_lost(&self) -> bool {
         let is_lost = matches!(self.files.check(), Some(Loss::Active(_)));
@@ -111,7 +114,7 @@ impl Snapshotter {
     }
 
     pub(in crate::server) fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Acquire)
+        self.is_closed.load(Ordering::Acquire) || self.group.is_cancelled()
     }
 
     /// Whether the snapshot lock is taken.
@@ -144,13 +147,17 @@ impl Snapshotter {
             return;
         }
         let me = self.clone();
-        let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
+        let spawned = disk_thread("snapshot".into(), move || {
+            let _lock = SnapshotLock(&me.running);
+            if me.is_closed() {
+                return;
+            }
+
             platform::lower_thread_priority();
             if let Err(error) = me.take_paced() {
                 me.disk_metrics.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
                 tracing::error!(%error, "the snapshot failed; the transaction logs still hold all data");
             }
-            me.running.store(false, Ordering::Release);
         });
         if let Err(error) = spawned {
             self.running.store(false, Ordering::Release);
@@ -173,12 +180,12 @@ impl Snapshotter {
     }
 
     /// Writes the tree that a restore has put in place; the caller holds the lock. After an error the files are
-    /// unchanged.
+    /// unchanged, or the server has ended.
     pub fn write_restored(&self) -> Result<(), StoreError> {
         self.take().map(drop).inspect_err(|error| {
             if self.storage.may_have_snapshot_since(self.host.tree().read(Tree::zxid)) {
-                tracing::error!(%error, "the restore failed after its snapshot was renamed; exiting so that a restart loads what is on disk");
-                log_output::exit(1);
+                tracing::error!(%error, "the restore failed after its snapshot was renamed; stopping so that a restart loads what is on disk");
+                self.group.fail(ServerError::of_this_thread(error));
             }
         })
     }

@@ -5,11 +5,12 @@
 use super::Driver;
 use crate::member::Input;
 use crate::reactor::Submission;
+use crate::server::disk_threads::log_thread::Log;
 use crate::server::locked;
 use crate::server::peers::{Loan, LoanGuard};
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -47,6 +48,8 @@ impl Borrowed {
 /// One for each event loop. Only the first one that is created borrows links.
 pub struct Feeder {
     driver: Arc<Driver>,
+    /// Set on a standalone server.
+    inline_log: Option<Arc<Log>>,
     offers: Option<Receiver<Loan>>,
     links: Vec<Borrowed>,
 }
@@ -57,7 +60,8 @@ impl Feeder {
             .reactor_applies
             .store(driver.mailboxes.len() == 1 && !driver.storage.config().is_quorum(), Ordering::Relaxed);
         let offers = locked(&driver.offered_loans).take();
-        Feeder { driver, offers, links: Vec::new() }
+        let inline_log = driver.log.get().and_then(Weak::upgrade);
+        Feeder { driver, inline_log, offers, links: Vec::new() }
     }
 
     /// Accepts loans and watches their sockets. Returns whether one of them is readable.
@@ -89,10 +93,10 @@ impl Feeder {
             }
         }
         if inputs.is_empty() {
-            return driver.submit(generation, submissions, may_block);
+            return driver.submit(generation, submissions, self.inline_log.as_deref().filter(|_| may_block));
         }
         inputs.extend(driver.requests(generation, submissions));
-        let (wants_packets, barrier) = driver.step_together(driver.lock(), inputs, 0);
+        let (wants_packets, barrier) = driver.step_together(driver.lock(), inputs, None);
         if barrier.is_some() {
             driver.lock().barrier_for_lender = barrier;
         }

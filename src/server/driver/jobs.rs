@@ -1,5 +1,5 @@
 //! Runs the core's disk jobs outside its lock: a barrier on the thread whose step asked for it, the others on the job
-//! thread. A job that fails ends the process. Must not depend on file formats or their order:
+//! thread. A job that fails ends the server. Must not depend on file formats or their order:
 //! [`crate::disk::procedures`] does.
 
 use super::{Driver, State};
@@ -7,7 +7,6 @@ use crate::disk::StoreError;
 use crate::disk::markers::Committed;
 use crate::disk::procedures::{Loaded, Receive};
 use crate::member::{Done, Input, Job, MembershipChange};
-use crate::server::disk_threads::restart::restart_or_exit;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::locked;
 use crate::server::peers::Link;
@@ -47,10 +46,14 @@ impl State {
 }
 
 impl Driver {
-    /// Runs a barrier job, and stops the process if it fails. State that is not durable must not be acknowledged, and
-    /// an ensemble tolerates a stopped member better than an inconsistent one.
-    pub(super) fn run_barrier(&self, job: Job) -> Done {
+    /// Runs a barrier job, and ends the server if it fails. State that is not durable must not be acknowledged, and
+    /// an ensemble tolerates a stopped member better than an inconsistent one. `None` if the server has ended.
+    pub(super) fn run_barrier(&self, job: Job) -> Option<Done> {
         let _no_scrub = locked(&self.epoch_files);
+        if self.group.is_cancelled() {
+            return None;
+        }
+
         let (saved, what) = match job {
             Job::WriteEpoch(file, epoch) => (self.storage.write_epoch(file, epoch), "write the epoch file"),
             Job::SaveMembership(change) => (self.save_membership(*change), "save the membership"),
@@ -64,16 +67,19 @@ impl Driver {
             }
             Job::CompleteSync => {
                 self.storage.complete_sync();
-                return Done::Saved;
+                return Some(Done::Saved);
             }
-            Job::ReadOracle => return Done::Oracle(self.storage.config().oracle_path.as_deref().is_some_and(grants)),
+            Job::ReadOracle => {
+                return Some(Done::Oracle(self.storage.config().oracle_path.as_deref().is_some_and(grants)));
+            }
             job => unreachable!("{job:?} is no barrier"),
         };
         if let Err(error) = saved {
             tracing::error!(%error, "cannot {what}; stopping");
-            restart_or_exit(&error.into());
+            self.group.fail(error.into());
+            return None;
         }
-        Done::Saved
+        Some(Done::Saved)
     }
 
     fn save_membership(&self, change: MembershipChange) -> Result<(), StoreError> {
@@ -88,7 +94,7 @@ impl Driver {
     /// The job thread. Ends with the server.
     pub(super) fn run_jobs(&self, jobs: Receiver<Task>, snapshotter: &Snapshotter) {
         let mut sync_lock = None;
-        for task in jobs {
+        for task in jobs.iter().take_while(|_| !self.group.is_cancelled()) {
             let Task::Job(job, link) = task else {
                 // A barrier must not lower the value between these two steps.
                 let _no_barrier = locked(&self.epoch_files);
@@ -104,18 +110,20 @@ impl Driver {
                 Ok(Some(done)) => done,
                 Ok(None) => return,
                 Err(error) => {
+                    // The tree may be incomplete, so no snapshot may follow.
+                    snapshotter.close();
                     drop(sync_lock);
                     if snapshotter.close_if_files_lost() {
                         return self.halt();
                     }
                     tracing::error!(%error, "this server cannot continue as a member; stopping");
-                    restart_or_exit(&error.into())
+                    return self.group.fail(error.into());
                 }
             };
             let is_sync_over = !matches!(done, Done::Received(_));
             // Wait until no barrier can defer this input: the new tree must be in place before the sync lock is
             // released.
-            self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::JobDone(done), 0);
+            self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::JobDone(done), None);
             if is_sync_over && sync_lock.take().is_some() {
                 self.lock().is_replacing_files = false;
                 self.stepped.notify_all();

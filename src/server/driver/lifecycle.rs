@@ -9,12 +9,12 @@ use crate::server::disk_threads::log_thread::Log;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{Election, Link, Peers};
-use crate::server::{ServerError, thread};
+use crate::server::threads::{Completion, disk_thread};
+use crate::server::{ServerError, locked, thread};
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, PoisonError};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 impl Driver {
@@ -23,11 +23,11 @@ impl Driver {
     /// except the log has ended.
     pub fn start(
         self: &Arc<Self>,
-        log: Arc<Log>,
+        log: &Arc<Log>,
         snapshotter: Arc<Snapshotter>,
         disk_metrics: Arc<DiskMetrics>,
         client_ports: PortMoves,
-    ) -> Result<JoinHandle<()>, ServerError> {
+    ) -> Result<Completion, ServerError> {
         let config = self.storage.config();
         let me = config.more.my_id.filter(|_| config.is_quorum());
         let peers = me.map(|me| Peers::new(config, me, self.storage.packet_max(), self.clone())).transpose()?;
@@ -35,10 +35,10 @@ impl Driver {
         // Only a standalone server writes inline. A member must keep reading its sockets during an fsync, because a
         // quorum may commit without it.
         if peers.is_none() {
-            self.log.get_or_init(|| log);
+            self.log.get_or_init(|| Arc::downgrade(log));
         }
         let (driver, for_jobs, (sender, jobs)) = (self.clone(), snapshotter.clone(), channel());
-        let job_thread = thread("jobs".into(), move || driver.run_jobs(jobs, &for_jobs))?;
+        let job_thread = disk_thread("jobs".into(), move || driver.run_jobs(jobs, &for_jobs))?;
         let (to_keepalive, from_timer) = channel();
         if peers.is_some() {
             let interval = Duration::from_millis(self.member(Member::keepalive_interval_ms).unsigned_abs());
@@ -50,9 +50,9 @@ impl Driver {
         if let Some(peers) = peers {
             state.network = Some(Network { election: Election::start(&peers)?, peers, listener: None, client_ports });
         }
-        self.step_locked(state, Input::Start, 0);
+        self.step_locked(state, Input::Start, None);
         let driver = self.clone();
-        thread("timer".into(), move || {
+        disk_thread("timer".into(), move || {
             driver.run_timer(&disk_metrics, to_keepalive);
             driver.disconnect();
             driver.finish_disk_work(job_thread, &snapshotter);
@@ -71,15 +71,16 @@ impl Driver {
 
     /// Waits until no job, snapshot or purge can change a file. Another server may start on these directories in the
     /// same process, where this server's threads would still be running.
-    fn finish_disk_work(&self, job_thread: JoinHandle<()>, snapshotter: &Snapshotter) {
+    fn finish_disk_work(&self, job_thread: Completion, snapshotter: &Snapshotter) {
         snapshotter.close();
-        let Ok(()) = job_thread.join() else { std::process::abort() };
+        job_thread.wait();
         // A restore that has no result by now has not been applied. Dropping the sender fails it.
         self.lock().restore = None;
         // A barrier job may still be running on the thread whose step produced it.
-        while self.member(Member::is_blocked) {
+        while self.member(Member::is_blocked) && !self.group.is_cancelled() {
             std::thread::sleep(Duration::from_millis(1));
         }
+        drop(locked(&self.epoch_files));
         drop(snapshotter.lock());
     }
 
@@ -112,7 +113,7 @@ impl Driver {
             self.stall.wakes(slept_ms, planned_ms, now_ms);
             woke_ms = now_ms;
             if state.member.next_deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
-                self.step_locked(state, Input::Timeout, 0);
+                self.step_locked(state, Input::Timeout, None);
             } else {
                 drop(state);
             }
@@ -128,14 +129,24 @@ impl Driver {
         while links.iter().any(Link::has_unsent) && self.clock.now_ms() < end_ms {
             std::thread::sleep(Duration::from_millis(1));
         }
-        self.lock().network = None;
-        links.iter().for_each(|link| link.close(None));
+        self.close_network();
+        if self.group.is_cancelled() {
+            return;
+        }
+
         // A reactor runs a query only after it has sent the earlier deliveries.
         let (sender, answered) = channel::<()>();
         for (mailbox, sender) in self.mailboxes.iter().zip(std::iter::repeat(sender)) {
             mailbox.query(Box::new(move |_| drop(sender)));
         }
         let _ = answered.recv_timeout(self.clock.until(end_ms));
+    }
+
+    /// Closes all ports and links between members at once.
+    pub fn close_network(&self) {
+        let mut state = self.lock();
+        state.network = None;
+        state.links.values().for_each(|link| link.close(None));
     }
 
     /// Ends the driver's threads without waiting for the core: the log or a job has failed, or the core has stopped.
@@ -153,7 +164,7 @@ impl Driver {
     pub fn restore(&self, tree: Tree) -> Result<Zxid, String> {
         let (mut state, (sender, results)) = (self.lock(), channel());
         state.restore = Some(sender).filter(|_| !state.is_stopped);
-        self.step_locked(state, Input::Restore(Box::new(tree)), 0);
+        self.step_locked(state, Input::Restore(Box::new(tree)), None);
         // An error arrives before the old tree is back in place; the channel closes after that.
         results.iter().last().unwrap_or_else(|| Err("the server is shutting down".into()))
     }

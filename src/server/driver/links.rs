@@ -8,9 +8,9 @@ use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::disk::procedures::{NODES_PER_STEP, SnapshotStream};
 use crate::member::{Disconnect, Input, Output, Transfer};
-use crate::server::disk_threads::restart::restart_or_exit;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{self, Election, Host, Link, Listener, Loan, Peers};
+use crate::server::threads::Group;
 use crate::telemetry::metrics;
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl State {
             Output::Dial { link, to, port, timeout_ms } => {
                 if let Err(error) = peers::dial(peers, link, (to, port), timeout_ms) {
                     tracing::error!(%error, "this server cannot continue as a member; stopping");
-                    restart_or_exit(&error);
+                    Group::current().fail(error);
                 }
             }
             Output::Listen(port) => {
@@ -91,11 +91,11 @@ impl Driver {
 impl Host for Driver {
     fn voted(&self, from: ServerId, notification: Notification, extension: Option<Extension>) {
         let vote = Input::Vote { from, notification, extension };
-        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), vote, 0);
+        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), vote, None);
     }
 
     fn unreachable(&self, peer: ServerId) {
-        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::VoterUnreachable(peer), 0);
+        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::VoterUnreachable(peer), None);
     }
 
     fn opened(&self, link: &Link) {
@@ -104,11 +104,11 @@ impl Host for Driver {
             return link.close(None);
         }
         state.links.insert(link.id, link.clone());
-        self.step_locked(state, Input::PeerOpened(link.id), 0);
+        self.step_locked(state, Input::PeerOpened(link.id), None);
     }
 
     fn received(&self, link: LinkId, packets: Vec<Packet>, is_stall: bool) {
-        if !self.step_locked(self.lock(), Input::Packets { link, packets }, 0) {
+        if !self.step_locked(self.lock(), Input::Packets { link, packets }, None) {
             self.wait_for_core(is_stall);
         }
     }
@@ -121,8 +121,8 @@ impl Host for Driver {
 
     fn loan_ended(&self, is_stall: bool) {
         let barrier = self.lock().barrier_for_lender.take();
-        if let Some(job) = barrier {
-            self.step(Input::JobDone(self.run_barrier(job)));
+        if let Some(done) = barrier.and_then(|job| self.run_barrier(job)) {
+            self.step(Input::JobDone(done));
         }
         self.wait_for_core(is_stall);
     }
@@ -130,7 +130,7 @@ impl Host for Driver {
     fn closed(&self, link: LinkId, reason: Disconnect) {
         let mut state = self.lock();
         state.links.remove(&link);
-        self.step_locked(state, Input::PeerClosed { link, reason }, 0);
+        self.step_locked(state, Input::PeerClosed { link, reason }, None);
     }
 
     fn record_closing(&self, took: Duration) {

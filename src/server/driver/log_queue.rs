@@ -26,14 +26,13 @@ pub(super) struct LogQueue {
 }
 
 impl Driver {
-    /// Takes the log and up to `count_max` entries, if that avoids waking the log thread and the write is quick. Later
+    /// Takes the log and a single entry, if that avoids waking the log thread and the write is quick. Later
     /// entries wake that thread, which then waits for the log's lock, so the order is kept.
-    pub(super) fn take_for_inline_write(
-        &self,
+    pub(super) fn take_for_inline_write<'a>(
         queue: &mut LogQueue,
-        count_max: usize,
-    ) -> Option<(&Log, MutexGuard<'_, Held>, Vec<LogEntry>)> {
-        let log = self.log.get().filter(|_| queue.is_asleep && (1..=count_max).contains(&queue.entries.len()))?;
+        log: Option<&'a Log>,
+    ) -> Option<(&'a Log, MutexGuard<'a, Held>, Vec<LogEntry>)> {
+        let log = log.filter(|_| queue.is_asleep && queue.entries.len() == 1)?;
         Some((log, log.hold_if_quick()?, std::mem::take(&mut queue.entries)))
     }
 
@@ -86,7 +85,7 @@ impl Host for Driver {
     }
 
     fn finish_logged(&self) {
-        self.step_locked(self.lock(), None, 0);
+        self.step_locked(self.lock(), None, None);
     }
 
     fn is_synced(&self) -> bool {

@@ -29,6 +29,7 @@ use super::disk_threads::log_thread::Log;
 use super::live::{Live, Part, Reload};
 use super::locked;
 use super::peers::{Link, Loan};
+use super::threads::Group;
 use super::tls::MemberStores;
 use super::tree_lock::TreeLock;
 use crate::config::{Ensemble, REACTORS_MAX};
@@ -50,7 +51,7 @@ use log_queue::LogQueue;
 use mailbox::Mailbox;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, Weak};
 use tokio::sync::mpsc;
 use watch_totals::WatchTotals;
 
@@ -72,6 +73,8 @@ pub(super) struct Driver {
     pub handshakes: AtomicUsize,
     /// TLS handshakes that have failed since clients began to be served.
     pub auth_failed: AtomicI64,
+    /// Once it is cancelled, the core takes no step.
+    group: Arc<Group>,
     published: Published,
     storage: Storage<RealDisk>,
     /// The instance of the membership that writes the configuration files. Only barrier jobs use it.
@@ -79,8 +82,8 @@ pub(super) struct Driver {
     /// Held during a barrier job, and while the scrubber reads or repairs the epoch files. Taken before the core's
     /// lock.
     epoch_files: Mutex<()>,
-    /// For the inline writes of a standalone server.
-    log: OnceLock<Arc<Log>>,
+    /// For the inline writes of a standalone server. Each [`Feeder`] holds the log, because the log holds the driver.
+    log: OnceLock<Weak<Log>>,
     /// Carries busy links to the [`Feeder`] that has taken the receiver.
     loans: mpsc::Sender<Loan>,
     offered_loans: Mutex<Option<mpsc::Receiver<Loan>>>,
@@ -164,6 +167,7 @@ impl Driver {
             member_stores: OnceLock::new(),
             handshakes: AtomicUsize::new(0),
             auth_failed: AtomicI64::new(0),
+            group: Group::current(),
             published: Published::default(),
             storage,
             membership: Mutex::new(membership),
@@ -233,10 +237,10 @@ impl Driver {
         self.published.outstanding.load(Ordering::Relaxed)
     }
 
-    /// Passes a reactor's batch to the core. If `may_block`, the caller writes a single record to the log itself.
-    pub fn submit(&self, generation: u64, submissions: &mut Vec<Submission>, may_block: bool) {
+    /// Passes a reactor's batch to the core. The caller may write a single record to `inline_log` itself.
+    pub fn submit(&self, generation: u64, submissions: &mut Vec<Submission>, inline_log: Option<&Log>) {
         if let Some(input) = self.requests(generation, submissions) {
-            self.step_locked(self.lock(), input, usize::from(may_block));
+            self.step_locked(self.lock(), input, inline_log);
         }
     }
 

@@ -5,7 +5,7 @@ use super::{Driver, State};
 use crate::disk::procedures::LogEntry;
 use crate::member::{Fatal, Input, Job, Output};
 use crate::server::ServerError;
-use crate::server::disk_threads::restart::restart_or_exit;
+use crate::server::disk_threads::log_thread::Log;
 use crate::server::peers::Link;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
@@ -26,21 +26,20 @@ pub(super) struct Effects {
 impl Driver {
     /// Passes one input to the core, and carries out its outputs.
     pub fn step(&self, input: Input) {
-        self.step_locked(self.lock(), input, 0);
+        self.step_locked(self.lock(), input, None);
     }
 
-    /// Like [`Driver::step`], with the lock already held. The caller writes up to `inline_max` records itself if the
+    /// Like [`Driver::step`], with the lock already held. The caller writes a single record to `inline_log` if the
     /// log thread sleeps and the disk is quick. Returns whether more packets may be read from peers.
     pub(super) fn step_locked(
         &self,
         state: MutexGuard<'_, State>,
         input: impl Into<Option<Input>>,
-        inline_max: usize,
+        inline_log: Option<&Log>,
     ) -> bool {
-        let (mut wants_packets, mut barrier) = self.step_together(state, input.into(), inline_max);
-        while let Some(job) = barrier {
-            let done = Input::JobDone(self.run_barrier(job));
-            (wants_packets, barrier) = self.step_together(self.lock(), [done], 0);
+        let (mut wants_packets, mut barrier) = self.step_together(state, input.into(), inline_log);
+        while let Some(done) = barrier.and_then(|job| self.run_barrier(job)) {
+            (wants_packets, barrier) = self.step_together(self.lock(), [Input::JobDone(done)], None);
         }
         wants_packets
     }
@@ -51,11 +50,20 @@ impl Driver {
         &self,
         mut guard: MutexGuard<'_, State>,
         inputs: impl IntoIterator<Item = Input>,
-        inline_max: usize,
+        inline_log: Option<&Log>,
     ) -> (bool, Option<Job>) {
+        // The core may be half changed. A runtime catches the panic of a task without ending the server.
+        if self.state.is_poisoned() {
+            self.group.fail(ServerError::of_this_thread("a thread has panicked under the core's lock"));
+        }
+
         let (state, mut effects) = (&mut *guard, Effects::default());
         let mut outputs = std::mem::take(&mut state.outputs);
         for input in self.take_unreported().into_iter().chain(inputs) {
+            if self.group.is_cancelled() {
+                break;
+            }
+
             let (now, has_requests) = (self.now(), matches!(input, Input::Requests { .. }));
             state.member.handle(now, input, self, &mut outputs);
             outputs.drain(..).for_each(|output| self.queue(state, output, &mut effects));
@@ -68,7 +76,7 @@ impl Driver {
         state.send_staged(&mut effects);
         self.published.outstanding.store(state.member.outstanding(), Ordering::Relaxed);
 
-        let inline = self.take_for_inline_write(&mut state.log, if effects.barrier.is_some() { 0 } else { inline_max });
+        let inline = Self::take_for_inline_write(&mut state.log, inline_log.filter(|_| effects.barrier.is_none()));
         let wakes_log = !state.log.entries.is_empty() && std::mem::take(&mut state.log.is_asleep);
         let wakes_timer = state.member.next_deadline().is_some_and(|deadline_ms| deadline_ms < state.timer_ms);
         if wakes_timer {
@@ -118,12 +126,12 @@ impl Driver {
                 }
             }
             Output::Stopped => self.set_stopped(state),
-            Output::Fatal(fatal) => self.exit(fatal),
+            Output::Fatal(fatal) => self.refuse_foreign_data(fatal),
             output => state.queue_for_peers(output, effects),
         }
     }
 
-    fn exit(&self, Fatal::ForeignData { own_epoch, leader_epoch }: Fatal) -> ! {
+    fn refuse_foreign_data(&self, Fatal::ForeignData { own_epoch, leader_epoch }: Fatal) {
         let dirs = self.storage.dirs();
         let error = ServerError::Unsupported(format!(
             "the data in {dirs} has epoch {own_epoch}, but the ensemble is in epoch {leader_epoch}: either it is another \
@@ -131,7 +139,7 @@ impl Driver {
              (keep myid) and restart this server; the leader then sends it a snapshot"
         ));
         tracing::error!(%error, "this server cannot continue as a member; stopping");
-        restart_or_exit(&error)
+        self.group.fail(error);
     }
 
     /// Runs work during which this thread reads no input, so that timeouts are suspended if it takes long.

@@ -23,7 +23,6 @@ impl Unstarted {
         let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
         crate::server::disk_threads::storage(&config, Clock::default()).open(FolderLock::take).unwrap();
         let server = load(&config, Clock::default(), &Arc::default(), None).unwrap();
-        server.driver.log.get_or_init(|| server.log.clone());
         server.driver.step(Input::Start);
         Unstarted { server, directory }
     }
@@ -38,7 +37,7 @@ impl Unstarted {
     fn open_sessions(&self, count: u64, may_block: bool) {
         let what = || Wanted::NewSession { timeout_ms: 5000 };
         let open = |number| Submission { connection: ConnectionKey { reactor: 0, number }, what: what() };
-        self.server.driver.submit(0, &mut (0..count).map(open).collect(), may_block);
+        self.server.driver.submit(0, &mut (0..count).map(open).collect(), may_block.then_some(&*self.server.log));
     }
 
     fn run_log_once(&self) {

@@ -2,17 +2,21 @@
 //! there too. Earlier addresses stay open, because the new answer may be wrong and callers may have cached the old one.
 //! Must not depend on a protocol.
 
+use super::limits::{Connections, PortKind};
 use super::own_names::{RETRY_PAUSE, is_name};
 use crate::os::log_limit::LogLimit;
 use crate::os::resolver;
-use crate::server::thread;
+use crate::server::threads::{sleep, thread};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::task::Poll;
+use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// The most addresses on which one port listens.
 const ADDRESSES_MAX: usize = 32;
+/// Pause after a failed accept. The usual cause is a lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Whether `host` is a name whose address can change.
 pub(in crate::server) fn can_move(host: &str) -> bool {
@@ -44,7 +48,9 @@ pub(in crate::server) fn follow(
                 }
                 Err(_) => {}
             }
-            std::thread::sleep(RETRY_PAUSE);
+            if !sleep(RETRY_PAUSE) {
+                return;
+            }
         }
     };
     if let Err(error) = thread("own-name".into(), run) {
@@ -95,6 +101,39 @@ impl NamedPort {
         add(first)?;
         follow((host, address.port()), vec![address], move || !watched.is_closed(), move |at| add(open(at)?));
         Ok(NamedPort { listeners: Vec::new(), added })
+    }
+
+    /// Serves a port for operators until the future is dropped. Each connection within the `limits` gets a task. Further
+    /// ones are closed at once, so that they do not wait behind a caller that holds many.
+    pub async fn serve<F: Future + Send + 'static>(
+        mut self,
+        name: &str,
+        limits: Connections,
+        serve: impl Fn(tokio::net::TcpStream, SocketAddr) -> F,
+    ) {
+        let warnings = LogLimit::<()>::default();
+        loop {
+            let (socket, peer) = match self.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    if warnings.allows(()) {
+                        tracing::warn!(%error, "accept failed on the {name}");
+                    }
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            let Some(permit) = limits.admit(peer.ip()).filter(|_| PortKind::Http.may_keep(&socket)) else {
+                tracing::debug!(%peer, "too many connections to the {name}");
+                continue;
+            };
+
+            let serving = serve(socket, peer);
+            tokio::spawn(async move {
+                serving.await;
+                drop(permit);
+            });
+        }
     }
 
     /// The next connection. An IPv4 caller of a dual-stack socket has its IPv4 address.

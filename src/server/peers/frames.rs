@@ -11,6 +11,7 @@
 use crate::consensus::zab::Packet;
 use crate::wire::proto::acl::Id;
 use bytes::{Buf, Bytes, BytesMut};
+use std::collections::VecDeque;
 use std::io::{self, Write};
 
 /// The scheme of the `authinfo` entry. Its id is the CRC-32 of the packet without that entry.
@@ -18,6 +19,10 @@ const SCHEME: &str = "oxkeeper-crc32";
 const HEADER: usize = 12;
 /// No packet is read before its frame is complete, so a slow link needs short frames.
 const PAYLOAD_MAX: usize = 16 << 10;
+/// Packets with a smaller average length are cheaper to copy than to send as separate slices.
+const SHARED_BYTES_MIN: usize = 4 << 10;
+/// The most bytes that a [`Decoder`] keeps between two calls.
+pub(super) const FRAME: usize = HEADER + PAYLOAD_MAX;
 
 /// Bytes were changed between two members.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,9 +51,55 @@ pub(super) fn open_greeting(packet: &mut Packet) -> Result<bool, WrongChecksum> 
     }
 }
 
-/// Puts `parts`, which have `length` bytes in all, into frames.
-pub(super) fn encode<'a>(parts: impl IntoIterator<Item = &'a [u8]>, length: usize) -> Vec<u8> {
-    const FRAME: usize = HEADER + PAYLOAD_MAX;
+fn encode_header(length: usize, payload_checksum: u32) -> [u8; HEADER] {
+    let mut header = [0; HEADER];
+    header[..4].copy_from_slice(&(length as u32).to_be_bytes());
+    header[4..8].copy_from_slice(&payload_checksum.to_be_bytes());
+
+    let checksum = crc32fast::hash(&header[..8]);
+    header[8..].copy_from_slice(&checksum.to_be_bytes());
+    header
+}
+
+/// Replaces `packets`, which have `length` bytes in all, with the pieces of their frames. Long packets are not copied.
+pub(super) fn wrap(packets: &mut VecDeque<Bytes>, length: usize) {
+    if length < packets.len() * SHARED_BYTES_MIN {
+        let frames = encode(packets.iter().map(|packet| &packet[..]), length);
+        packets.clear();
+        packets.push_back(frames.into());
+        return;
+    }
+
+    let count = length.div_ceil(PAYLOAD_MAX);
+    let mut headers = BytesMut::with_capacity(count * HEADER);
+    let mut pieces = VecDeque::with_capacity(2 * count + packets.len());
+    while !packets.is_empty() {
+        let header_index = pieces.len();
+        pieces.push_back(Bytes::new());
+
+        let mut checksum = crc32fast::Hasher::new();
+        let mut filled = 0;
+        while filled < PAYLOAD_MAX
+            && let Some(packet) = packets.front_mut()
+        {
+            let piece = packet.split_to(packet.len().min(PAYLOAD_MAX - filled));
+            if packet.is_empty() {
+                packets.pop_front();
+            }
+
+            checksum.update(&piece);
+            filled += piece.len();
+            pieces.push_back(piece);
+        }
+
+        headers.extend_from_slice(&encode_header(filled, checksum.finalize()));
+        pieces[header_index] = headers.split().freeze();
+    }
+    *packets = pieces;
+}
+
+/// Copies `parts`, which have `length` bytes in all, into frames.
+fn encode<'a>(parts: impl IntoIterator<Item = &'a [u8]>, length: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(length + HEADER * length.div_ceil(PAYLOAD_MAX));
     for mut part in parts {
         while !part.is_empty() {
@@ -61,10 +112,7 @@ pub(super) fn encode<'a>(parts: impl IntoIterator<Item = &'a [u8]>, length: usiz
         }
     }
     for (header, payload) in out.chunks_mut(FRAME).map(|frame| frame.split_at_mut(HEADER)) {
-        header[..4].copy_from_slice(&(payload.len() as u32).to_be_bytes());
-        header[4..8].copy_from_slice(&crc32fast::hash(payload).to_be_bytes());
-        let checksum = crc32fast::hash(&header[..8]);
-        header[8..].copy_from_slice(&checksum.to_be_bytes());
+        header.copy_from_slice(&encode_header(payload.len(), crc32fast::hash(payload)));
     }
     out
 }
@@ -77,21 +125,32 @@ pub(super) struct Decoder {
 
 impl Decoder {
     /// Appends the payloads of the frames that `bytes` complete to `out`.
-    pub fn decode(&mut self, bytes: &[u8], out: &mut BytesMut) -> Result<(), WrongChecksum> {
-        if self.incomplete.is_empty() {
-            let used = Self::decode_complete(bytes, out)?;
-            self.incomplete.extend_from_slice(&bytes[used..]);
-        } else {
-            self.incomplete.extend_from_slice(bytes);
-            let used = Self::decode_complete(&self.incomplete, out)?;
-            self.incomplete.drain(..used);
+    pub fn decode(&mut self, mut bytes: &[u8], out: &mut BytesMut) -> Result<(), WrongChecksum> {
+        out.reserve(self.incomplete.len() + bytes.len());
+
+        while self.is_within_frame() && !bytes.is_empty() {
+            let (head, rest) = bytes.split_at(self.missing().min(bytes.len()));
+            self.incomplete.extend_from_slice(head);
+            bytes = rest;
+
+            if Self::decode_complete(&self.incomplete, out)? > 0 {
+                self.incomplete.clear();
+            }
         }
+
+        let used = Self::decode_complete(bytes, out)?;
+        self.incomplete.extend_from_slice(&bytes[used..]);
         Ok(())
+    }
+
+    /// The bytes that the incomplete frame lacks of its header, or else of its payload. A whole header has been verified.
+    fn missing(&self) -> usize {
+        let payload = self.incomplete.get(..HEADER).map_or(0, |mut header| header.get_u32() as usize);
+        HEADER + payload - self.incomplete.len()
     }
 
     /// Returns the length of the complete frames at the start of `bytes`.
     fn decode_complete(bytes: &[u8], out: &mut BytesMut) -> Result<usize, WrongChecksum> {
-        out.reserve(bytes.len());
         let mut rest = bytes;
         while let Some((mut header, body)) = rest.split_at_checked(HEADER) {
             let (length, checksum) = (header.get_u32() as usize, header.get_u32());
@@ -149,6 +208,39 @@ mod tests {
             let (mut changed, mut out) = (frame.clone(), BytesMut::new());
             changed[bit / 8] ^= 1 << (bit % 8);
             assert_eq!((Decoder::default().decode(&changed, &mut out), out.len()), (Err(WrongChecksum), 0));
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_is_refused_wherever_a_read_ends() {
+        let frame = encode([&b"a packet"[..]], 8);
+        for (at, read) in (0..frame.len()).flat_map(|at| (1..frame.len()).map(move |read| (at, read))) {
+            let mut changed = frame.clone();
+            changed[at] ^= 1;
+
+            let mut decoder = Decoder::default();
+            let mut out = BytesMut::new();
+            let decoded = changed.chunks(read).try_for_each(|bytes| decoder.decode(bytes, &mut out));
+            assert_eq!((decoded, out.len()), (Err(WrongChecksum), 0));
+        }
+    }
+
+    #[test]
+    fn long_packets_get_the_same_frames_without_a_copy() {
+        for (lengths, is_copied) in [
+            (&[20, 1_000][..], true),
+            (&[PAYLOAD_MAX], false),
+            (&[PAYLOAD_MAX + 1, PAYLOAD_MAX - 1, 20], false),
+            (&[20, 100_000, 20, 5_000], false),
+        ] {
+            let packet = |length: &usize| Bytes::from_iter((0..*length).map(|at| (at % 251) as u8));
+            let packets = VecDeque::from_iter(lengths.iter().map(packet));
+            let length = lengths.iter().sum();
+
+            let mut pieces = packets.clone();
+            wrap(&mut pieces, length);
+            assert!(packets.iter().all(|packet| packet.is_unique() == is_copied), "{lengths:?}");
+            assert!(Vec::from(pieces).concat() == encode(packets.iter().map(|packet| &packet[..]), length));
         }
     }
 

@@ -4,6 +4,7 @@
 use crate::os::log_limit::LogLimit;
 use crate::server::locked;
 use crate::server::net::limits::PortKind;
+use crate::server::threads::Group;
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, Shutdown, TcpStream};
@@ -50,6 +51,8 @@ impl Handshakes {
         if !self.may_keep(&socket) {
             return Err(io::Error::other("the remaining file descriptors are reserved for data files"));
         }
+        Group::current().interrupt_on_cancel(&socket);
+
         let mut pending = locked(&self.pending);
         if pending.len() >= HANDSHAKES_MAX
             && let Some(oldest) = pending.pop_front()

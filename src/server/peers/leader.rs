@@ -14,6 +14,7 @@ use crate::os::platform;
 use crate::server::net::addresses::bind;
 use crate::server::net::named_port;
 use crate::server::net::own_names::RETRY_PAUSE;
+use crate::server::threads::sleep;
 use crate::server::{ServerError, locked, thread};
 use crate::wire::jute::Reader;
 use std::io;
@@ -111,7 +112,9 @@ impl Shared {
             } else if self.port == Port::ObserverMaster && !std::mem::replace(&mut has_failed, true) {
                 tracing::error!(%error, "cannot listen on observerMasterPort; retrying, while observers connect to other members");
             }
-            std::thread::sleep(if self.port == Port::Quorum { FAILURE_PAUSE } else { RETRY_PAUSE });
+            if !sleep(if self.port == Port::Quorum { FAILURE_PAUSE } else { RETRY_PAUSE }) {
+                return;
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use crate::member::{Disconnect, Port};
 use crate::os::resolver;
 use crate::os::resolver::look_up_quickly;
 use crate::server::net::addresses::connect_to_any;
+use crate::server::threads::sleep;
 use crate::server::{ServerError, thread};
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -66,10 +67,9 @@ fn race(addresses: Vec<SocketAddr>, deadline: Instant) -> io::Result<TcpStream> 
                 let outcome = TcpStream::connect_timeout(&address, left());
                 let is_last = outcome.is_ok() || left() <= pause;
                 // The receiver is gone when another address has won.
-                if sender.send(outcome).is_err() || is_last {
+                if sender.send(outcome).is_err() || is_last || !sleep(pause) {
                     return;
                 }
-                std::thread::sleep(pause);
                 pause = (pause * 2).min(FIRST_PAUSE * 10);
             }
         };

@@ -154,9 +154,7 @@ impl Batch {
     /// See [`send`]. Returns what the socket has not accepted.
     fn send(mut self, socket: &TcpStream, flags: i32) -> io::Result<VecDeque<Bytes>> {
         if self.needs_frame {
-            let framed = frames::encode(self.packets.iter().map(|packet| &packet[..]), self.bytes);
-            self.packets.clear();
-            self.packets.push_back(framed.into());
+            frames::wrap(&mut self.packets, self.bytes);
         }
         send(socket, &mut self.packets, flags).map(|()| self.packets)
     }
@@ -377,7 +375,10 @@ fn send(socket: &TcpStream, packets: &mut VecDeque<Bytes>, flags: i32) -> io::Re
     while !packets.is_empty() {
         let sent = match packets.len() {
             1 => socket.send_with_flags(&packets[0], flags),
-            _ => socket.send_vectored_with_flags(&Vec::from_iter(packets.iter().map(|one| IoSlice::new(one))), flags),
+            _ => {
+                let slices = Vec::from_iter(packets.iter().take(SLICES_MAX).map(|one| IoSlice::new(one)));
+                socket.send_vectored_with_flags(&slices, flags)
+            }
         };
         let mut sent = match sent {
             Ok(sent) => sent,
@@ -468,7 +469,7 @@ pub(super) mod tests {
 
     /// The zxids of the packets that arrive, until the connection ends.
     fn arriving(socket: TcpStream) -> impl Iterator<Item = i64> {
-        let mut reader = PacketReader::new(socket, 2 << 20);
+        let mut reader = PacketReader::new(socket, 9 << 20);
         std::iter::from_fn(move || reader.read_batch(|_| Ok(())).ok()).flatten().map(|packet| packet.zxid.0)
     }
 
@@ -517,8 +518,8 @@ pub(super) mod tests {
             far.write_all(&if is_framed { frames::seal_greeting(info) } else { info }).unwrap();
             link.read(|_| Ok(())).unwrap();
             link.send([Packet::bare(kind::LEADERINFO, Zxid(7)).encode()]);
-            // The socket accepts only a part of this packet.
-            link.send([packet(8, 1 << 20).encode()]);
+            // The socket accepts only a part of this packet, whose frames have more than `SLICES_MAX` pieces.
+            link.send([packet(8, 9 << 20).encode()]);
             link.transfer(Transfer::Snapshot);
             link.send([packet(9, 10).encode()]);
             link.flush();
@@ -589,6 +590,9 @@ pub(super) mod tests {
             sent += 1;
         }
         assert!(sent >= share - 1 && !good.is_closed());
+
+        // Its socket may have filled too, because nothing reads it.
+        good.close(None);
         assert!(all.packets.load(Ordering::Relaxed) == PACKETS_MAX);
     }
 

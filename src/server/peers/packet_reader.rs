@@ -11,6 +11,10 @@ use std::net::{Shutdown, TcpStream};
 
 /// Bytes read and written at a time.
 pub(super) const CHUNK: usize = 64 << 10;
+/// A declared length is allocated once one byte in this many has arrived (BOUNDED).
+const RESERVE_FACTOR_MAX: usize = 64;
+/// The most that the read which completes a packet's data adds to the buffer.
+const LAST_READ_MAX: usize = CHUNK + frames::FRAME;
 
 /// Reads packets off a socket.
 #[derive(Debug)]
@@ -122,6 +126,8 @@ impl PacketReader {
             if std::mem::take(&mut is_frame_arriving) || self.buffer.len() > CHUNK {
                 hold(self.buffer.len()).map_err(|violation| io::Error::new(io::ErrorKind::InvalidData, violation))?;
             }
+
+            reserve_packet(&mut self.buffer);
             match self.fill(RecvFlags::empty()) {
                 Ok(false) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(true) => is_frame_arriving = self.frames.as_ref().is_some_and(frames::Decoder::is_within_frame),
@@ -157,6 +163,17 @@ impl PacketReader {
     }
 }
 
+/// Makes room for the rest of the incomplete packet in `buffer` if it is long, so that later reads do not move it.
+fn reserve_packet(buffer: &mut BytesMut) {
+    let Some(length) = Packet::declared_length(buffer) else { return };
+
+    if length > 2 * CHUNK && length / RESERVE_FACTOR_MAX <= buffer.len() && buffer.capacity() < length + LAST_READ_MAX {
+        let mut larger = BytesMut::with_capacity(length + LAST_READ_MAX);
+        larger.extend_from_slice(buffer);
+        *buffer = larger;
+    }
+}
+
 /// Whether files must change before the next packet is read. A snapshot follows a SNAP packet without a length.
 pub(super) fn ends_batch(packet: &Packet) -> bool {
     matches!(packet.kind, kind::TRUNC | kind::SNAP)
@@ -172,5 +189,40 @@ impl Read for PacketReader {
         let count = out.len().min(self.buffer.len());
         out[..count].copy_from_slice(&self.buffer.split_to(count));
         Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::proto::Zxid;
+
+    fn proposal(length: usize) -> Packet {
+        Packet::with(kind::PROPOSAL, Zxid(1), vec![7; length])
+    }
+
+    #[test]
+    fn a_long_packet_does_not_move_while_it_arrives() {
+        let sent = proposal(1_000_000).encode();
+        let mut buffer = BytesMut::from(&sent[..CHUNK]);
+        reserve_packet(&mut buffer);
+
+        let allocation = (buffer.as_ptr(), buffer.capacity());
+        for read in sent[CHUNK..].chunks(CHUNK) {
+            reserve_packet(&mut buffer);
+            buffer.reserve(LAST_READ_MAX);
+            buffer.extend_from_slice(read);
+        }
+        assert_eq!((buffer.as_ptr(), buffer.capacity()), allocation);
+        assert!(buffer == sent);
+    }
+
+    #[test]
+    fn bounded_nothing_is_reserved_for_a_short_packet_or_a_mere_length() {
+        for (length, arrived) in [(CHUNK, CHUNK / 2), (1_000_000, 15), (1_000_000, 1_000)] {
+            let mut buffer = BytesMut::from(&proposal(length).encode()[..arrived]);
+            reserve_packet(&mut buffer);
+            assert_eq!(buffer.capacity(), arrived);
+        }
     }
 }

@@ -2,17 +2,26 @@
 //! or a reactor.
 
 use crate::security::tls::rfc2253;
+use rustix::event::{PollFd, PollFlags, Timespec};
 use rustls::pki_types::CertificateDer;
 use rustls::{ServerConfig, ServerConnection};
-use std::io::{self, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::sync::Arc;
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
+/// The most plaintext that is encrypted at once. A socket that is reported as writable normally takes all of it.
+const BATCH_BYTES: usize = 32 << 10;
+/// Output up to this size is encrypted without asking whether the socket is writable.
+const UNCHECKED_BYTES_MAX: usize = 16 << 10;
+
 /// The TLS state of a connection whose handshake is done.
 pub struct TlsSession {
     connection: Box<ServerConnection>,
+    /// The bytes of the current frame that are not encrypted yet.
+    frame_rest: usize,
     /// The name in the client's certificate.
     pub name: Option<String>,
 }
@@ -31,9 +40,35 @@ impl Write for NonBlocking<'_> {
         self.0.try_write(bytes)
     }
 
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        match parts {
+            [only] => self.0.try_write(only),
+            several => self.0.try_write_vectored(several),
+        }
+    }
+
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Asks the kernel whether a socket is writable. If not, the runtime reports when it is. Errors are left to the write.
+fn has_space(stream: &TcpStream) -> bool {
+    let poll = || match rustix::event::poll(&mut [PollFd::new(stream, PollFlags::OUT)], Some(&Timespec::default())) {
+        Ok(0) => Err(io::ErrorKind::WouldBlock.into()),
+        _ => Ok(()),
+    };
+    stream.try_io(Interest::WRITABLE, poll).is_ok()
+}
+
+/// The length of the frame at the start of `parts`, with its prefix. The text that answers a four-letter word reads as
+/// one long frame.
+fn frame_length(parts: &[IoSlice<'_>]) -> usize {
+    let mut prefix = [0; 4];
+    for (slot, byte) in prefix.iter_mut().zip(parts.iter().flat_map(|part| part.iter())) {
+        *slot = *byte;
+    }
+    (u32::from_be_bytes(prefix) as usize).saturating_add(prefix.len())
 }
 
 /// The length of a TLS record header: content type, version and payload length.
@@ -72,21 +107,60 @@ impl TlsSession {
         self.connection.peer_certificates()
     }
 
-    /// Encrypts as much of `bytes` as the TLS buffer holds, and writes without blocking. Returns the number of
-    /// plaintext bytes consumed.
-    pub fn send(&mut self, stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+    /// Encrypts and writes without blocking. Returns the number of plaintext bytes consumed. It encrypts only what the
+    /// socket is likely to take, because connections can share plaintext but not ciphertext.
+    pub fn send(&mut self, stream: &TcpStream, mut parts: &mut [IoSlice<'_>]) -> io::Result<usize> {
+        let total: usize = parts.iter().map(|part| part.len()).sum();
         let mut taken = 0;
+        // Skips the empty parts in front.
+        IoSlice::advance_slices(&mut parts, 0);
+        self.connection.set_buffer_limit(Some(BATCH_BYTES));
+
         loop {
-            taken += self.connection.writer().write(&bytes[taken..])?;
-            if !self.connection.wants_write() {
+            while self.connection.wants_write() {
+                match self.connection.write_tls(&mut NonBlocking(stream)) {
+                    Ok(_) => {}
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(taken),
+                    Err(error) => return Err(error),
+                }
+            }
+            if taken == total || total > UNCHECKED_BYTES_MAX && !has_space(stream) {
                 return Ok(taken);
             }
-            match self.connection.write_tls(&mut NonBlocking(stream)) {
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(taken),
-                Err(error) => return Err(error),
+
+            let count = self.encrypt_batch(&mut parts)?;
+            if count == 0 && !self.connection.wants_write() {
+                return Err(io::ErrorKind::WriteZero.into());
             }
+            taken += count;
         }
+    }
+
+    /// Takes one batch from `parts`, and ends a record with each frame, as Apache ZooKeeper does. kazoo waits for its
+    /// socket after each frame, and so would not see a second frame of the same record before the next ping.
+    fn encrypt_batch(&mut self, parts: &mut &mut [IoSlice<'_>]) -> io::Result<usize> {
+        let mut taken = 0;
+        while !parts.is_empty() {
+            if self.frame_rest == 0 {
+                self.frame_rest = frame_length(parts);
+            }
+
+            let mut frame = [IoSlice::new(&[]); 3];
+            let mut rest = self.frame_rest;
+            for (slot, part) in frame.iter_mut().zip(parts.iter()) {
+                *slot = IoSlice::new(&part[..rest.min(part.len())]);
+                rest -= slot.len();
+            }
+
+            let count = self.connection.writer().write_vectored(&frame)?;
+            if count == 0 {
+                break;
+            }
+            self.frame_rest -= count;
+            taken += count;
+            IoSlice::advance_slices(parts, count);
+        }
+        Ok(taken)
     }
 
     /// Whether encrypted bytes wait for the socket.
@@ -166,5 +240,5 @@ pub async fn accept_handshake(
             Some(rfc2253(certificate.subject()))
         }
     };
-    Ok(TlsSession { connection, name })
+    Ok(TlsSession { connection, frame_rest: 0, name })
 }

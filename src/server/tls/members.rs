@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::os::resolver::look_up;
 use crate::security::tls::{HANDSHAKE, explain, server_name};
 use crate::server::ServerError;
+use crate::server::threads::{self, thread, until_cancelled};
 use std::io;
 use std::net::{IpAddr, TcpStream};
 use std::os::fd::OwnedFd;
@@ -14,7 +15,8 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, split};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 /// How long one direction of a connection stays open after the other has closed.
@@ -22,7 +24,9 @@ const LINGER: Duration = Duration::from_secs(1);
 
 /// Encrypts this server's connections to other members.
 pub struct Members {
-    runtime: Runtime,
+    runtime: Handle,
+    /// Dropping it ends the thread that drives the runtime, which must outlive every handshake.
+    _running: oneshot::Sender<()>,
     pub(in crate::server) stores: Arc<MemberStores>,
     /// `portUnification`: plaintext connections are accepted too.
     accepts_plain: bool,
@@ -35,14 +39,17 @@ impl Members {
             return Ok(None);
         }
 
-        let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("members-tls").enable_all().build();
-        let runtime = runtime.map_err(|error| ServerError::System { what: "thread", error })?;
         let stores = Arc::new(MemberStores::new(config)?);
+        let driven = threads::runtime()?;
+        let runtime = driven.handle().clone();
+        let (running, dropped) = oneshot::channel();
+        thread("members-tls".into(), move || _ = driven.block_on(dropped))?;
+
         if config.ssl_quorum_reload_cert_files {
             let stores = stores.clone();
             runtime.spawn(keep_checking(move || _ = stores.refresh()));
         }
-        Ok(Some(Members { runtime, stores, accepts_plain: config.port_unification }))
+        Ok(Some(Members { runtime, _running: running, stores, accepts_plain: config.port_unification }))
     }
 
     /// Runs the handshake on an outgoing connection. `names` are the peer's host names.
@@ -96,7 +103,8 @@ impl Members {
 
     fn run_handshake<T>(&self, timeout: Duration, handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let _here = self.runtime.enter();
-        self.runtime.block_on(async { tokio::time::timeout(timeout, handshake).await })?.map_err(explain)
+        let finished = self.runtime.block_on(until_cancelled(tokio::time::timeout(timeout, handshake)));
+        finished.ok_or(io::ErrorKind::ConnectionAborted)??.map_err(explain)
     }
 
     /// Bridges a TLS stream to a local socket pair, and returns the plaintext end.

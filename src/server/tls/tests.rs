@@ -96,6 +96,60 @@ fn each_port_has_its_own_connection_limit_and_lists_its_own_clients() {
     server.stop().unwrap();
 }
 
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn bounded_a_slow_reader_holds_no_ciphertext_and_gets_every_byte() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let client = std::thread::spawn(|| dialler().lock_blocking(client).unwrap());
+    let (socket, _) = listener.accept().await.unwrap();
+    crate::os::platform::limit_unsent(&socket2::SockRef::from(&socket), 128 << 10).unwrap();
+    let context = crate::security::tls::for_clients(&config(&settings(1))).unwrap();
+    let mut session = super::clients::accept_handshake(&socket, context, false).await.unwrap();
+
+    let bytes = Vec::from_iter((0..1_000_000).map(|n| (n % 251) as u8));
+    let mut sent = session.send(&socket, &mut [&bytes[..24], &[], &bytes[24..]].map(std::io::IoSlice::new)).unwrap();
+    assert!(sent < bytes.len() && !session.is_blocked());
+
+    let mut received = vec![0; bytes.len()];
+    let reader = std::thread::spawn(move || client.join().unwrap().read_exact(&mut received).map(|()| received));
+    while sent < bytes.len() || session.is_blocked() {
+        tokio::time::timeout(Duration::from_secs(30), socket.writable()).await.unwrap().unwrap();
+        sent += session.send(&socket, &mut [std::io::IoSlice::new(&bytes[sent..])]).unwrap();
+    }
+    assert!(reader.join().unwrap().unwrap() == bytes);
+}
+
+#[tokio::test]
+async fn no_record_holds_two_frames() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let mut raw = client.try_clone().unwrap();
+    let client = std::thread::spawn(|| dialler().lock_blocking(client).unwrap());
+    let (socket, _) = listener.accept().await.unwrap();
+    let context = crate::security::tls::for_clients(&config(&settings(1))).unwrap();
+    let mut session = super::clients::accept_handshake(&socket, context, false).await.unwrap();
+    let _client = client.join().unwrap();
+
+    let frames =
+        [10_u32, 30, 60].map(|length| [&length.to_be_bytes()[..], &vec![7; length as usize]].concat()).concat();
+    session.send(&socket, &mut [&frames[..16], &frames[16..20], &frames[20..]].map(std::io::IoSlice::new)).unwrap();
+    drop(socket);
+
+    let mut bytes = Vec::new();
+    raw.read_to_end(&mut bytes).unwrap();
+    let mut lengths = Vec::new();
+    while let [_, _, _, high, low, ..] = bytes[..] {
+        let length = u16::from_be_bytes([high, low]);
+        lengths.push(i32::from(length));
+        bytes.drain(..5 + usize::from(length));
+    }
+
+    // Session tickets may come first, and each record has the same overhead.
+    let [.., first, second, third] = lengths[..] else { panic!("{lengths:?}") };
+    assert_eq!([second - first, third - second], [20, 30]);
+}
+
 /// In Apache ZooKeeper, `auth_failed_count` counts failed TLS handshakes and nothing else.
 #[test]
 fn a_failed_handshake_is_a_failed_authentication() {

@@ -22,13 +22,20 @@ impl Check<'_> {
         self.state.holds.entry(id).or_default().read_ms = self.clock(n);
     }
 
-    /// A paused reactor has taken its deliveries, and this connection of a session is still open. The core must wake
-    /// before the session can expire, and within 60 % of its timeout from the last sign of a leader (F2).
+    /// A paused reactor has taken its deliveries, and this connection of a session is still open.
     pub fn held(&mut self, p: &Process, id: u64) {
+        self.state.holds.entry(id).and_modify(|hold| hold.held_in = Some(p.shared.pause_changes.get()));
+        self.hold_deadline(p, id);
+    }
+
+    /// The core must wake before a held session can expire, and within 60 % of its timeout from the last sign of a
+    /// leader (F2).
+    pub fn hold_deadline(&mut self, p: &Process, id: u64) {
+        let Some(hold) = self.state.holds.get(&id) else { return };
         let granted_ms = self.connections.get(&id).map(|connection| self.clients[connection.client].timeout_ms);
-        let (now_ms, timeout_ms) = (self.clock(p.n), granted_ms.unwrap_or(self.plan.session_timeout_ms.into()));
-        let Some(hold) = self.state.holds.get_mut(&id) else { return };
-        hold.held_in = Some(p.shared.pause_changes.get());
+        let timeout_ms = granted_ms.unwrap_or(self.plan.session_timeout_ms.into());
+        let now_ms = self.clock(p.n);
+
         let may_expire_ms = hold.read_ms.max(p.status.serving_since_ms) + timeout_ms;
         let deadline_ms = may_expire_ms.min(p.leader_read_ms + timeout_ms * 6 / 10);
         if p.wakes_at_ms().is_none_or(|wakes_ms| wakes_ms > deadline_ms.max(now_ms + 1)) {

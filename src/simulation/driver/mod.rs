@@ -300,6 +300,7 @@ impl World {
         self.start_log_write(p);
         self.resume_readers(p);
         self.set_timer(p);
+        self.check_holds(p);
         Ok(())
     }
 

@@ -254,6 +254,22 @@ impl World {
         close
     }
 
+    /// A held client sends little, so the reactors' turns alone would rarely see a missed deadline.
+    pub(super) fn check_holds(&mut self, p: &Process) {
+        if !p.shared.is_paused() {
+            return;
+        }
+
+        // A delivery that still waits may close the connection.
+        let threads = p.reactors.iter().zip(&p.shared.mailboxes).filter(|(_, mailbox)| !mailbox.has(|_| true));
+        for (thread, _) in threads {
+            let has_session = |number| thread.reactor.connection(number).is_some_and(|it| it.session().is_some());
+            for (_, connection) in thread.connections.iter().filter(|(number, _)| has_session(**number)) {
+                self.check().hold_deadline(p, *connection);
+            }
+        }
+    }
+
     fn close_connection(&mut self, p: &mut Process, id: u16, number: Number) -> Result<(), Death> {
         let thread = &mut p.reactors[usize::from(id)];
         let Some(connection) = thread.connections.remove(&number) else { return Ok(()) };

@@ -379,7 +379,7 @@ impl Tree {
     }
 
     fn count_quota(&mut self, full: &str, count: i64, bytes: i64) {
-        if self.quotas.is_empty() || (count == 0 && bytes == 0) {
+        if self.quotas.is_empty() {
             return;
         }
         let Some(prefix) = self.quotas.prefix_of(full) else { return };

@@ -2,6 +2,7 @@
 //! (`org.apache.zookeeper.StatsTrack`, `org.apache.zookeeper.common.PathTrie`).
 
 use super::node::{Node, NodeId, Pages};
+use crate::wire::proto::quota_text;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -27,10 +28,7 @@ impl Quota {
     /// Reads `count=N,bytes=M=;byteHardLimit=X;countHardLimit=Y`; what is missing or malformed is unset.
     pub fn parse(text: &[u8]) -> Quota {
         let mut quota = Quota::UNSET;
-        for pair in String::from_utf8_lossy(text).split([',', ';']) {
-            let mut parts = pair.split('=');
-            let (Some(key), Some(value)) = (parts.next(), parts.next()) else { continue };
-            let Ok(value) = value.trim().parse() else { continue };
+        for (key, value) in quota_text::pairs(&String::from_utf8_lossy(text)) {
             match key {
                 "count" => quota.count = value,
                 "bytes" => quota.bytes = value,
@@ -56,20 +54,9 @@ impl Quota {
 /// of a repeated key wins.
 pub(super) fn counted(text: &[u8], count: i64, bytes: i64) -> String {
     let text = String::from_utf8_lossy(text);
-    let pairs = text.split([',', ';']).filter_map(|pair| {
-        let mut parts = pair.split('=');
-        let (key, value) = (parts.next()?, parts.next()?.trim());
-        Some((key, if value.is_empty() { -1 } else { value.parse().ok()? }))
-    });
-    let mut rest: BTreeMap<&str, i64> = pairs.collect();
+    let mut rest: BTreeMap<&str, i64> = quota_text::pairs(&text).collect();
     let mut moved = |key, by| rest.remove(key).unwrap_or(-1).wrapping_add(by);
-    let mut counted = format!("count={},bytes={}", moved("count", count), moved("bytes", bytes));
-    let mut separator = "=;";
-    for (key, value) in rest {
-        let _ = write!(counted, "{separator}{key}={value}");
-        separator = ";";
-    }
-    counted
+    quota_text::format(moved("count", count), moved("bytes", bytes), rest)
 }
 
 /// The limit that a change would break.

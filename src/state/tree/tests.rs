@@ -194,6 +194,26 @@ fn quota_statistics_follow_in_place() {
     assert!(tree.exceeds_quota("/q", 0, 100).is_none());
 }
 
+/// The expected text is that of Apache ZooKeeper 3.9.7.
+#[test]
+fn a_write_of_equal_length_formats_the_quota_statistics_again() {
+    const STATS: &str = "/zookeeper/quota/q/zookeeper_stats";
+    let set = |path: &'static str, text: &'static str| Txn::SetData {
+        path: Some(path.into()),
+        data: Some(text.as_bytes()),
+        version: 1,
+    };
+
+    let mut tree = tree();
+    for (zxid, path) in (1..).zip(["/q", "/zookeeper/quota/q", "/zookeeper/quota/q/zookeeper_limits", STATS]) {
+        apply(&mut tree, zxid, OpCode::CREATE, &create(path, b"x", -1));
+    }
+    apply(&mut tree, 5, OpCode::SET_DATA, &set(STATS, "countHardLimit=6"));
+    apply(&mut tree, 6, OpCode::SET_DATA, &set("/q", "y"));
+
+    assert_eq!(tree.get(STATS).unwrap().data(), Some(&b"count=-1,bytes=-1=;countHardLimit=6"[..]));
+}
+
 /// Each creation of statistics counts a subtree, and a request of 1 MB can hold 8,000 of them: to count a million nodes
 /// each time would take minutes.
 #[test]

@@ -8,6 +8,7 @@ pub(crate) mod keeper;
 mod opcode;
 pub mod owner;
 pub mod path;
+pub(crate) mod quota_text;
 pub mod records;
 #[cfg(test)]
 mod schema_tests;

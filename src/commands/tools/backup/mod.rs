@@ -17,8 +17,8 @@ mod series;
 mod tests;
 mod verify;
 
-pub(super) use command::base_for;
 pub use command::{Backup, backup};
+pub(super) use command::{base_for, newest};
 pub(super) use copy::ExpectedSnapshots;
 pub(super) use log_end::end_of;
 pub(super) use restore::target_zxid;

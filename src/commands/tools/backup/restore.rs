@@ -118,8 +118,8 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     }
     if args.backup.is_dir() && source.manifest.is_none() && !source.from.logs.join(WATERMARK).is_file() {
         print_diagnostic(&format!(
-            "{} has no backup.json, so missing transactions at its end cannot be detected. Check that {} is the one \
-             that you expect",
+            "{} has no backup.json or other record of its last zxid, which is normal for the data of a Java server. \
+             Missing transactions at its end cannot be detected, so check that {} is the one that you expect",
             args.backup.display(),
             copied.zxid
         ));

@@ -10,7 +10,7 @@ use super::super::testing::{cases, contents, golden, text};
 use crate::disk::restore_placeholder::NAME as PLACEHOLDER;
 
 fn expected(case: &str) -> Value {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/disk/testdata/golden/{case}.json.gz"));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("compat-tests/golden/{case}.json.gz"));
     let mut bytes = Vec::new();
     flate2::read::GzDecoder::new(std::fs::File::open(path).unwrap()).read_to_end(&mut bytes).unwrap();
     serde_json::from_slice(&bytes).unwrap()

@@ -38,8 +38,7 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
             ),
         )
     })?;
-    let found =
-        resolve_dirs(&args.backup, None).and_then(|dirs| HistoryCopy::resume(&dirs)).map_err(Failure::at_risk)?;
+    let found = resolve_dirs(&args.backup, None).and_then(|dirs| HistoryCopy::resume(&dirs)).map_err(damaged)?;
     let digest = format!("{:#x}", found.replay.tree.digest());
     let manifest_zxid = manifest.zxid().map_err(Failure::at_risk)?;
     if found.zxid < manifest_zxid {
@@ -83,4 +82,12 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
         print_diagnostic(&differences);
     }
     Ok(if found.replay.diverged_at().is_some() { 2 } else { u8::from(mismatches > 0) })
+}
+
+/// The storage layer's advice is for a server, and does not apply to a backup.
+fn damaged(failure: Failure) -> Failure {
+    match failure.text.split_once(crate::disk::MEMBER_REMEDY) {
+        Some((cause, _)) => Failure::new(format!("{cause}Use another backup, or make a new one")).at_risk(),
+        None => failure.at_risk(),
+    }
 }

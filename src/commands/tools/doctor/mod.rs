@@ -40,6 +40,9 @@ pub struct Doctor {
     /// The directory of the transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
     log_dir: Option<PathBuf>,
+    /// A system property that the server will get, for the check of a zoo.cfg.
+    #[arg(short = 'D', value_name = "key=value")]
+    properties: Vec<String>,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
@@ -63,6 +66,10 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
             return Err(Failure::new(format!("{}: there is no such directory", dir.display())));
         }
     }
+    if !args.properties.is_empty() && !args.dir.is_file() {
+        return Err(Failure::new("-D applies to a configuration: name the zoo.cfg instead of the directory"));
+    }
+
     let mut report = diagnose(&super::resolve_dirs(&args.dir, args.log_dir.as_deref())?, config_argument(&args.dir))?;
     if args.dir.is_file() {
         // A second load would only repeat a finding about the data, or look for the logs elsewhere.
@@ -71,8 +78,13 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
             // The dry run knows the configuration, so its predictions are the better ones.
             report.findings.retain(|finding| finding.category != Category::Prediction);
         }
-        let mut of_start = super::preflight::examine(&args.dir, &[], loads_data);
+        let mut of_start = super::preflight::examine(&args.dir, &args.properties, loads_data);
         of_start.retain(|finding| !report.findings.contains(finding));
+        if of_start.iter().any(|it| it.level == Level::Warning && it.category != Category::Prediction) {
+            let text = "the verdict is about the data, but `oxkeeper check` has warnings about this configuration";
+            of_start.push(Finding::new(Level::Fine, text));
+        }
+
         let of_start = of_start.into_iter().map(|finding| match finding.level {
             Level::Risk => Finding {
                 text: format!("a server refuses to start: {}", finding.text),

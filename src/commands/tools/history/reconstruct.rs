@@ -7,10 +7,12 @@ use std::sync::Arc;
 
 use super::scan::{is_within, operations, scan};
 use crate::commands::tools::OWNERS;
-use crate::commands::tools::backup::base_for;
+use crate::commands::tools::backup::{base_for, newest, target_zxid};
 use crate::commands::tools::output::{Failure, rfc3339};
 use crate::disk::fs::FileStream;
-use crate::disk::{Decompress, Dirs, Disk, NodeRefused, RealDisk, Restore, SnapshotNode, StoreError, read_snapshot};
+use crate::disk::{
+    Decompress, Dirs, Disk, NodeRefused, RealDisk, Restore, SnapshotName, SnapshotNode, StoreError, read_snapshot,
+};
 use crate::state::engine::Replay;
 use crate::state::tree::{Node, Owner, Tree};
 use crate::wire::proto::acl::Acl;
@@ -161,13 +163,20 @@ fn replay(
 
 /// Loads the newest snapshot without changes after `zxid`. Returns the zxid after which replay begins.
 pub(super) fn load_base(dirs: &Dirs, zxid: Zxid, into: &mut impl Restore) -> Result<Zxid, Failure> {
-    let base = base_for(dirs, zxid).map_err(|failure| elsewhere(&failure.text))?;
+    let base =
+        base_for(dirs, zxid).or_else(|failure| base_of_end(dirs, zxid).ok_or_else(|| elsewhere(&failure.text)))?;
     let path = dirs.snapshots.join(&base.name);
     let file = RealDisk.open(&path).map_err(StoreError::io(&path, "open the snapshot"))?;
     into.clear();
     read_snapshot(Decompress::new(FileStream::new(Arc::new(file), 0), base.compression), base.zxid, into)
         .map_err(|why| elsewhere(&format!("{}: {why}", path.display())))?;
     Ok(base.zxid)
+}
+
+/// The snapshot of a SNAP sync does not record its last transaction, so only the end of the data is known to be after it.
+fn base_of_end(dirs: &Dirs, zxid: Zxid) -> Option<SnapshotName> {
+    let (base, seen) = newest(dirs).ok()?;
+    (seen <= zxid && zxid >= target_zxid(dirs, None, None).ok()?).then_some(base)
 }
 
 fn elsewhere(why: &str) -> Failure {

@@ -55,6 +55,22 @@ fn logged(transactions: &[(i64, i64, Operation)]) -> (tempfile::TempDir, Dirs) {
     (home, dirs)
 }
 
+#[test]
+fn the_snapshot_of_a_sync_leads_only_to_the_end_of_the_data() {
+    const SLASH: &[u8] = b"\0\0\0\x01/";
+    let (_home, dirs) = logged(&[(1, 1, node("/a")), (1, 2, set("/a", b"last"))]);
+
+    // Such a snapshot ends with the seal of its znodes: a slash, a checksum and a slash.
+    let file = dirs.snapshots.join("snapshot.0");
+    let snapshot = std::fs::read(&file).unwrap();
+    let seal = snapshot.windows(SLASH.len()).position(|bytes| bytes == SLASH).unwrap();
+    std::fs::write(file, &snapshot[..seal + 2 * SLASH.len() + 8]).unwrap();
+
+    let znodes = as_of(&dirs, "/a", Zxid(2)).unwrap();
+    assert_eq!(znodes["/a"].data.as_deref(), Some(&b"last"[..]));
+    assert!(as_of(&dirs, "/a", Zxid(1)).err().unwrap().text.contains("no snapshot leads to 0x1"));
+}
+
 fn history(path: &str, dir: &Path, options: &[&str]) -> (u8, String, String) {
     text(&[&["history", path, dir.to_str().unwrap()], options].concat())
 }

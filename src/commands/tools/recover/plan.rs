@@ -93,7 +93,10 @@ impl<'a> Plan<'a> {
         let Some(&(member, history)) = candidates.iter().rev().max_by_key(rank) else {
             return Err(Failure::new(match (is_superseded, superseded.is_empty()) {
                 (true, _) => "no superseded-* files hold usable data; nothing was changed",
-                (false, false) => "only superseded-* files hold usable data: restore them with --superseded",
+                (false, false) => {
+                    "only superseded-* files hold usable data: restore them with --superseded. To continue with an \
+                     empty tree, add --empty"
+                }
                 (false, true) => {
                     "no directory holds usable data: run this on another member, or restore a backup. To continue \
                      with an empty tree, add --empty"

@@ -529,6 +529,15 @@ fn follow_advice(advice: &str, tool: &str) {
 const NO_PORTS: &str = "\nclientPort=0\nadmin.enableServer=false";
 
 #[test]
+fn doctor_points_to_the_warnings_of_check() {
+    let member = TestMember::new(1).log(1, 1..=3, 0);
+    let file = member.configure(1, &format!("{NO_PORTS}\nsessionRequireClientSASLAuht=true"));
+
+    assert!(text(&["doctor", &file]).1.contains("`oxkeeper check` has warnings"));
+    assert!(!text(&["doctor", member.name()]).1.contains("`oxkeeper check` has warnings"));
+}
+
+#[test]
 fn a_pending_choice_is_shown_with_its_time_and_can_be_given_up() {
     let member = TestMember::new(1).log(1, 1..=3, 0);
     member.storage().save_member_state(&MemberState::chosen(1, 1_000, true)).unwrap();

@@ -114,7 +114,9 @@ impl Survivor {
 
         let lineage = source.history().map(|history| history.lineage.clone()).unwrap_or_default();
         let is_own = matches!(source, Source::Current(_));
-        let (state, committed) = self.markers.after_choice(&lineage, is_own, choice.accepted_epoch, wall_ms);
+        let (mut state, committed) = self.markers.after_choice(&lineage, is_own, choice.accepted_epoch, wall_ms);
+        state.is_salvaged |= source.history().is_some_and(|history| history.partial_up_to.is_some());
+
         record_choice(disk, &staging, &state, choice.current_epoch, choice.resets_membership)?;
         if let Some(committed) = committed {
             markers::write_committed(disk, &staging, committed)?;

@@ -60,3 +60,25 @@ fn a_rejoin_survives_a_power_cut_at_any_step() {
         },
     );
 }
+
+#[test]
+fn the_snapshot_of_an_interrupted_sync_stays_marked_through_repeated_choices() {
+    for is_interrupted in [false, true] {
+        let config = Config { data_dir: "/data".into(), data_log_dir: "/data".into(), ..Config::default() };
+        let storage = Storage::new(SimDisk::new(0), &config, || 0);
+        storage.dirs.open(&storage.disk, true).unwrap();
+
+        let mut tree = history::new_tree();
+        tree.replace_at(LAST);
+        if is_interrupted {
+            storage.install_snapshot(LAST, &tree).unwrap();
+        } else {
+            storage.write_snapshot(&tree, false).unwrap();
+        }
+
+        for wall_ms in [1, 2] {
+            assert_eq!(storage.choose_own_data(wall_ms).unwrap(), Some(LAST));
+            assert_eq!(storage.markers().state.unwrap().is_salvaged, is_interrupted);
+        }
+    }
+}

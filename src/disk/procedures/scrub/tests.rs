@@ -1,5 +1,6 @@
 use super::*;
 use crate::config::{Config, SnapshotCompression};
+use crate::disk::markers::{Markers, MemberState};
 use crate::disk::procedures::LogEntry;
 use crate::disk::{LogOptions, SimDisk};
 use crate::state::tree::Tree;
@@ -133,11 +134,30 @@ fn files_that_recovery_accepts_are_not_reported() {
 #[test]
 fn epoch_files_must_hold_the_epoch() {
     let (storage, _) = server(SnapshotCompression::None);
-    let damaged = |epoch| Vec::from_iter(storage.scrub_epochs(epoch).into_iter().map(|(which, _)| which));
+    let damaged = |epoch| {
+        Vec::from_iter(
+            [EpochFile::Accepted, EpochFile::Current]
+                .into_iter()
+                .filter(|which| storage.scrub_epoch(*which, epoch).is_some()),
+        )
+    };
     storage.write_epoch(EpochFile::Accepted, 2).unwrap();
     assert_eq!(damaged(2), [EpochFile::Current]);
     storage.write_epoch(EpochFile::Current, 2).unwrap();
     assert_eq!(damaged(2), []);
     edit(&storage, "acceptedEpoch", |bytes| bytes[0] ^= 1);
     assert_eq!(damaged(2), [EpochFile::Accepted]);
+}
+
+#[test]
+fn an_accepted_epoch_above_the_current_one_stays_if_the_member_knows_it() {
+    for (known, repairs) in [(6, 0), (5, 1)] {
+        let (storage, _) = server(SnapshotCompression::None);
+        storage.write_epoch(EpochFile::Accepted, 6).unwrap();
+        storage.write_epoch(EpochFile::Current, 5).unwrap();
+
+        let markers = Markers { state: Some(MemberState::new(known)), ..Markers::default() };
+        assert_eq!(storage.repair_control_files(Some((5, markers))).unwrap().len(), repairs);
+        assert_eq!(storage.epochs(Zxid::new(5, 0)).unwrap().accepted, known);
+    }
 }

@@ -2,6 +2,7 @@
 //! response at a time, and starts the next one only while the responses that callers have not read yet fit a budget.
 
 use crate::server::locked;
+use crate::server::threads::{thread, until_cancelled};
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use std::io;
@@ -48,7 +49,8 @@ impl Worker {
         Worker { name, unsent: Arc::default() }
     }
 
-    /// Builds a response on a thread of its own, where `command` may block. Fails only if the thread cannot be started.
+    /// Builds a response on a thread of its own, where `command` may block. Fails only if the thread cannot be started,
+    /// or the server ends.
     pub async fn run(&self, command: impl Future<Output = String> + Send + 'static) -> io::Result<Output> {
         Ok(self.run_with(async { ((), command.await) }).await?.1)
     }
@@ -63,17 +65,19 @@ impl Worker {
             tokio::time::sleep(BUDGET_POLL).await;
         }
         let (sender, receiver) = oneshot::channel();
-        std::thread::Builder::new().name(self.name.into()).spawn(move || {
+        let run = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-            let result = runtime.map(|runtime| {
-                let (value, text) = runtime.block_on(command);
+            let result = runtime.and_then(|runtime| {
+                let (value, text) = runtime.block_on(until_cancelled(command)).ok_or(io::ErrorKind::Interrupted)?;
                 let output = Output::from(text);
                 unsent.push(Arc::downgrade(&output.text));
-                (value, output)
+                Ok((value, output))
             });
             // The caller may have disconnected.
             let _ = sender.send(result);
-        })?;
+        };
+
+        thread(self.name.into(), run).map_err(io::Error::other)?;
         receiver.await.map_err(io::Error::other)?
     }
 }

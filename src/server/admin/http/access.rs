@@ -2,7 +2,8 @@
 //! needs an identity that the operator has named.
 
 use super::super::command_runner::Viewer;
-use super::routes::{HOST_REJECTED, Peer, may_be_dns_rebinding};
+use super::Peer;
+use super::routes::{HOST_REJECTED, may_be_dns_rebinding};
 use super::{Running, Shared};
 use crate::security::auth::{self, AuthOutcome, Policy};
 use crate::state::tree::AclList;

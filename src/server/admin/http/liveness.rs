@@ -4,7 +4,7 @@
 use super::Shared;
 use crate::os::systemd;
 use crate::server::driver::{Driver, Vitals};
-use crate::server::{ServerError, locked, thread};
+use crate::server::{ServerError, locked, task_thread};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot::{self, Receiver};
@@ -102,9 +102,7 @@ pub(in crate::server) fn inform_watchdog(driver: Arc<Driver>) -> Result<(), Serv
             tracing::error!("{what}; systemd's watchdog will restart this server");
         }
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let runtime = runtime.map_err(|error| ServerError::System { what: "runtime", error })?;
-    thread("liveness".into(), move || runtime.block_on(check_rounds(&driver, report))).map(drop)
+    task_thread("liveness", async move { check_rounds(&driver, report).await })
 }
 
 /// Reports what is stuck after each round, for ever.

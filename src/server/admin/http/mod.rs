@@ -5,7 +5,6 @@
 mod access;
 mod address;
 mod commands;
-mod connection;
 mod control;
 mod history;
 mod liveness;
@@ -31,6 +30,7 @@ pub(in crate::server) use probes::serve_probes;
 
 use super::HttpEndpoint;
 use super::command_runner::{CommandRunner, Worker};
+use super::listener::{Listener, Peer};
 use super::monitor::Monitor;
 use crate::config::{ClientAuth, Config};
 use crate::security::auth::Policy;
@@ -39,25 +39,31 @@ use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::driver::Driver;
 use crate::server::net::endpoint::Endpoint;
-use crate::server::net::limits::Connections;
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::Https;
-use crate::server::{ServerError, thread};
+use crate::server::{ServerError, task_thread};
 use crate::state::tree::{OwnerRules, Tree};
 use crate::survey::AdminEndpoint;
 use crate::telemetry::admin::View;
 use crate::telemetry::admin::environment::Environment;
-use routes::Peer;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
-use tokio::sync::Notify;
 
-/// The maximum number of connections to the admin server.
-const CONNECTIONS_MAX: usize = 256;
 /// The maximum number of connections from one IP address.
 const CONNECTIONS_OF_ADDRESS_MAX: usize = 64;
+
+fn admin_listener(idle: Option<Duration>) -> Listener {
+    Listener {
+        name: "admin port",
+        connections_of_address_max: CONNECTIONS_OF_ADDRESS_MAX,
+        head_bytes_max: 32 << 10,
+        headers_max: 64,
+        idle,
+        sends_hsts: true,
+    }
+}
 
 /// The admin server's settings from zoo.cfg.
 pub struct Settings {
@@ -145,6 +151,7 @@ struct Shared {
     history: history::History,
     /// Runs the commands for an incident, which must not queue behind those that need no authorization.
     control: Worker,
+    restores: restore::Queue,
     /// Why `/livez` fails.
     stuck: Mutex<Option<&'static str>>,
     /// Held while `/readyz` queries the core, so that a stuck core blocks one thread at most.
@@ -194,11 +201,10 @@ impl Shared {
     }
 }
 
-/// A running admin server; it ends when this is dropped.
+/// A running admin server. It ends with the other threads of the server.
 pub struct AdminServer {
     shared: Arc<Shared>,
     address: SocketAddr,
-    end: Arc<Notify>,
     https: Option<Arc<Https>>,
 }
 
@@ -248,33 +254,25 @@ impl AdminServer {
             running: OnceLock::new(),
             history: history::History::default(),
             control: Worker::new("admin-control"),
+            restores: restore::Queue::default(),
             stuck: Mutex::default(),
             readiness: Arc::default(),
         });
-        let end = Arc::new(Notify::new());
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|error| ServerError::System { what: "runtime", error })?;
+
         let serving = shared.clone();
-        let ending = end.clone();
         let tls = https.clone();
-        let limits = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
-        thread("admin".into(), move || {
+        task_thread("admin", async move {
             let idle = serving.settings.idle;
             let routes = routes::router(serving.clone());
-            runtime.block_on(async {
-                tokio::select! {
-                    () = connection::accept(listener, limits, idle, routes, tls) => {}
-                    () = liveness::watch(serving.clone()) => {}
-                    () = history::record(serving) => {}
-                    () = ending.notified() => {}
-                }
-            });
-            runtime.shutdown_background();
+            tokio::select! {
+                () = admin_listener(idle).serve(listener, routes, tls) => {}
+                () = liveness::watch(serving.clone()) => {}
+                () = history::record(serving) => {}
+            }
         })?;
+
         tracing::info!(%address, url = config.admin_command_url, "admin server started");
-        Ok(Some(AdminServer { shared, address, end, https }))
+        Ok(Some(AdminServer { shared, address, https }))
     }
 
     /// The bound address.
@@ -292,12 +290,6 @@ impl AdminServer {
             https.register(&running.driver.live, running.driver.member_stores.get());
         }
         assert!(self.shared.running.set(running).is_ok(), "a process loads its server once");
-    }
-}
-
-impl Drop for AdminServer {
-    fn drop(&mut self) {
-        self.end.notify_one();
     }
 }
 

@@ -1,10 +1,9 @@
 //! `/livez` and `/readyz`. Neither waits for the core on the admin server's thread.
 
 use super::routes::text;
-use super::{AdminServer, CONNECTIONS_MAX, CONNECTIONS_OF_ADDRESS_MAX, Shared, address, connection};
+use super::{AdminServer, Shared, address, admin_listener};
 use crate::config::Config;
 use crate::server::admin::health::HealthView;
-use crate::server::net::limits::Connections;
 use crate::server::{ServerError, locked};
 use axum::Router;
 use axum::extract::State;
@@ -64,7 +63,6 @@ pub(in crate::server) async fn serve_probes(config: &Config, why: &'static str) 
     let (listener, _) = address::bind(&endpoint, &config.admin_server_address).map_err(ServerError::Admin)?;
     let routes =
         Router::new().route("/livez", get(|| async { ok() })).fallback(move || async move { not_serving(why) });
-    let limits = Connections::new(CONNECTIONS_OF_ADDRESS_MAX, CONNECTIONS_MAX);
-    connection::accept(listener, limits, Some(IDLE_TIMEOUT), routes, https).await;
+    admin_listener(Some(IDLE_TIMEOUT)).serve(listener, routes, https).await;
     Ok(())
 }

@@ -6,6 +6,7 @@ use super::Shared;
 use super::commands::document;
 use super::upload;
 use crate::os::platform::Memory;
+use crate::server::threads::{Group, thread};
 use crate::telemetry::admin::json::{self, Fields};
 use crate::telemetry::admin::{Command, View};
 use crate::telemetry::metrics;
@@ -33,14 +34,16 @@ const ERROR_CHARS_MAX: usize = 1000;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs a job on the one restore thread of the process. Concurrent restores would each count on the same free memory,
+/// The jobs of the one restore thread of a server. Concurrent restores would each count on the same free memory,
 /// and a new thread might get another allocator arena and not reuse what the last restore has freed.
-fn enqueue(job: Job) -> io::Result<()> {
-    static QUEUE: Mutex<Option<std::sync::mpsc::Sender<Job>>> = Mutex::new(None);
-    let mut queue = QUEUE.lock().unwrap_or_else(PoisonError::into_inner);
+#[derive(Default)]
+pub(super) struct Queue(Mutex<Option<std::sync::mpsc::Sender<Job>>>);
+
+fn enqueue(queue: &Queue, job: Job) -> io::Result<()> {
+    let mut queue = queue.0.lock().unwrap_or_else(PoisonError::into_inner);
     if queue.is_none() {
         let (sender, jobs) = std::sync::mpsc::channel::<Job>();
-        std::thread::Builder::new().name("restore".into()).spawn(move || jobs.into_iter().for_each(|job| job()))?;
+        thread("restore".into(), move || jobs.into_iter().for_each(|job| job())).map_err(io::Error::other)?;
         *queue = Some(sender);
     }
     queue.as_ref().and_then(|queue| queue.send(job).ok()).ok_or_else(|| io::Error::other(THREAD_ENDED))
@@ -108,13 +111,10 @@ pub(super) async fn take(shared: &Arc<Shared>, command: &'static Command, mut bo
     }
     let (chunks, source) = mpsc::channel(CHUNKS_MAX);
     let (to, from) = oneshot::channel();
-    let shared = shared.clone();
-    let queued = enqueue(Box::new(move || {
-        let started = Instant::now();
-        // The caller may have disconnected. A complete upload is restored even then.
-        let _ = to.send(restore(&shared, source, started));
-    }));
-    if let Err(error) = queued {
+    let server = shared.clone();
+    // The caller may have disconnected. A complete upload is restored even then.
+    let job = move || drop(to.send(restore(&server, source, Instant::now())));
+    if let Err(error) = enqueue(&shared.restores, Box::new(job)) {
         return failed(&error.to_string());
     }
     forward_body(&mut body, chunks).await;
@@ -174,6 +174,7 @@ fn restore(shared: &Shared, source: mpsc::Receiver<io::Result<Bytes>>, started: 
             running.disk_metrics.with(|readings| readings.record(metrics::RESTORE_TIME, ms));
             tracing::info!(%zxid, ms, "restored");
         }
+        Err(why) if Group::current().is_cancelled() => tracing::warn!(why, "the server has ended during a restore"),
         Err(why) => {
             shared.settings.restores.reset();
             running.disk_metrics.with(|readings| readings.add(metrics::RESTORE_ERROR_COUNT, 1));

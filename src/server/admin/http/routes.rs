@@ -2,6 +2,7 @@
 
 use super::super::command_runner::Output;
 use super::super::scrape;
+use super::Peer;
 use super::probes::{live, ready};
 use super::{Shared, commands, page};
 use crate::telemetry::admin::environment::host_name;
@@ -16,14 +17,6 @@ use axum::routing::get;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-
-/// The two IP addresses of the caller's connection. They are taken from the socket, because headers can be forged.
-#[derive(Debug, Clone, Copy)]
-pub struct Peer {
-    pub address: IpAddr,
-    /// The local address to which the caller has connected.
-    pub local_address: IpAddr,
-}
 
 /// The response to a request that may result from DNS rebinding.
 pub(super) const HOST_REJECTED: &str = "Host header rejected to prevent DNS rebinding: on the server's own machine, use localhost, its host name or an IP address";

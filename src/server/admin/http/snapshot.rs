@@ -4,6 +4,7 @@ use super::commands::document;
 use super::{Running, Shared};
 use crate::disk::StoreError;
 use crate::disk::procedures::Snapshot;
+use crate::server::threads::disk_thread;
 use crate::telemetry::admin::{Command, View};
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
@@ -70,7 +71,7 @@ pub(super) async fn send(
 async fn write_and_open(running: &Running) -> Result<(Zxid, File, u64), String> {
     let (to, from) = oneshot::channel();
     let snapshotter = running.snapshotter.clone();
-    let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
+    let spawned = disk_thread("snapshot".into(), move || {
         let open = || -> Result<(Zxid, File, u64), StoreError> {
             let Snapshot { zxid, path, .. } = snapshotter.lock_and_take()?;
             let opened = File::open(&path).and_then(|file| file.metadata().map(|data| (file, data.len())));

@@ -220,8 +220,7 @@ fn commands_answer_in_json_and_the_index_names_them() {
 fn a_command_gathers_only_the_parts_that_it_shows() {
     let fixture = Fixture::start("");
     fixture.create("/a", b"");
-    let admin = fixture.server.as_ref().unwrap().admin.as_ref().unwrap();
-    let runner = &admin.shared.running.get().unwrap().runner;
+    let runner = fixture.server.as_ref().unwrap().started.runner.upgrade().unwrap();
     fixture.client(async |client| {
         client.get_data("/a", true).await.unwrap();
         let gathered = async |parts: &[Part]| {

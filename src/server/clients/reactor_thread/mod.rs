@@ -2,6 +2,8 @@
 //! [`Reactor`]. It schedules work and must not make protocol decisions. Each connection is one small task. All
 //! connections share one read buffer, so an idle connection owns none.
 
+mod heavy_queue;
+mod large_writes;
 mod sockets;
 
 use super::client_port::Listeners;
@@ -18,8 +20,10 @@ use crate::server::driver::Driver;
 use crate::server::locked;
 use crate::server::net::limits::{Admitted, Connections, PortKind};
 use crate::server::net::named_port::NamedPort;
+use crate::server::threads::until_cancelled;
 use crate::server::tls::TlsSession;
 use crate::telemetry::metrics;
+use heavy_queue::HeavyQueue;
 use sockets::{Leftover, Ready, Sockets};
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::HashMap;
@@ -34,7 +38,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::runtime::LocalOptions;
 use tokio::sync::Notify;
-use tokio::task::spawn_local;
+use tokio::task::{JoinSet, spawn_local};
 
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
@@ -172,13 +176,17 @@ struct EventLoop {
     sockets: RefCell<Sockets>,
     /// Wakes [`EventLoop::submit_pending`].
     submissions_pending: Notify,
+    /// Wakes [`EventLoop::write_large_replies`].
+    writes_pending: Notify,
     /// Heavy connections queue here for their steps, in FIFO order.
-    heavy: tokio::sync::Mutex<()>,
+    heavy: HeavyQueue,
+    /// The work of the steps that have waited in either queue. It wraps around.
+    queued_work: Cell<usize>,
     /// The reactor's work when the current slice began.
     slice_began: Cell<usize>,
     /// While many connections are becoming heavy, others with much input queue here for their first step. They do not
     /// wait for `heavy`.
-    maybe_heavy: tokio::sync::Mutex<()>,
+    maybe_heavy: HeavyQueue,
     /// Connections that have turned out to be heavy since `maybe_heavy` last yielded, or since the last sweep.
     newly_heavy: Cell<usize>,
     /// When [`EventLoop::resume_paced`] wakes up by itself, and how it is woken earlier.
@@ -193,7 +201,7 @@ struct EventLoop {
 /// A four-letter word and its argument.
 type Word = ([u8; 4], Vec<u8>);
 
-/// Runs a reactor on this thread until the process ends. The reactor that gets `listeners` also accepts and distributes
+/// Runs a reactor on this thread until the server ends. The reactor that gets `listeners` also accepts and distributes
 /// connections.
 pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
@@ -213,7 +221,9 @@ pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) 
         shared,
         sockets,
         submissions_pending: Notify::new(),
+        writes_pending: Notify::new(),
         heavy: Default::default(),
+        queued_work: Cell::new(0),
         slice_began: Cell::new(0),
         maybe_heavy: Default::default(),
         newly_heavy: Cell::new(0),
@@ -223,18 +233,26 @@ pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) 
         pending_words: RefCell::default(),
     });
     runtime.block_on(async move {
-        spawn_local(event_loop.clone().sweep());
-        spawn_local(event_loop.clone().enforce_limits());
-        spawn_local(event_loop.clone().submit_pending());
-        spawn_local(event_loop.clone().watch_links());
+        let mut tasks = JoinSet::new();
+        tasks.spawn_local(event_loop.clone().sweep());
+        tasks.spawn_local(event_loop.clone().enforce_limits());
+        tasks.spawn_local(event_loop.clone().submit_pending());
+        tasks.spawn_local(event_loop.clone().write_large_replies());
+        tasks.spawn_local(event_loop.clone().watch_links());
         if let Some(listeners) = listeners {
-            spawn_local(event_loop.clone().listen(listeners));
+            tasks.spawn_local(event_loop.clone().listen(listeners));
         }
-        spawn_local(event_loop.clone().unstall());
-        spawn_local(event_loop.clone().resume_paced());
+        tasks.spawn_local(event_loop.clone().unstall());
+        tasks.spawn_local(event_loop.clone().resume_paced());
         // In a task of its own: the runtime polls the sockets before it resumes this future, which would delay the
         // reply to an inline write by a system call.
-        spawn_local(event_loop.serve_mailbox()).await.map_err(io::Error::other)
+        tasks.spawn_local(event_loop.serve_mailbox());
+
+        // Every connection needs these tasks, so a panic in one of them ends the server.
+        while let Some(ended) = until_cancelled(tasks.join_next()).await.flatten() {
+            ended.map_err(io::Error::other)?;
+        }
+        Ok(())
     })
 }
 
@@ -263,6 +281,9 @@ impl EventLoop {
         if !sockets.effects.submissions.is_empty() {
             self.submissions_pending.notify_one();
         }
+        if sockets.large_writes.has_waiting() {
+            self.writes_pending.notify_one();
+        }
         for (number, word, argument) in std::mem::take(&mut sockets.effects.words) {
             self.pending_words.borrow_mut().insert(number, (word, argument));
             sockets.close(number);
@@ -276,13 +297,28 @@ impl EventLoop {
         if !self.is_heavy(number) {
             return self.run_probe(number, steps).await;
         }
-        let _head_of_queue = self.heavy.lock().await;
+
+        let head = self.heavy.wait(|| self.light_work()).await;
         let work_done = self.sockets().reactor.work_done();
-        if work_done.wrapping_sub(self.slice_began.get()) >= SLICE_WORK {
+        if head.is_some() && work_done.wrapping_sub(self.slice_began.get()) >= SLICE_WORK {
             tokio::task::yield_now().await;
             self.slice_began.set(self.sockets().reactor.work_done());
         }
-        self.run(steps)
+        self.run_queued(&self.heavy, steps)
+    }
+
+    fn run_queued<R>(self: &Rc<Self>, queue: &HeavyQueue, steps: impl FnOnce(&mut Sockets) -> R) -> R {
+        let before = self.sockets().reactor.work_done();
+        let result = self.run(steps);
+        let work = self.sockets().reactor.work_done().wrapping_sub(before);
+
+        queue.count_step(work);
+        self.queued_work.set(self.queued_work.get().wrapping_add(work));
+        result
+    }
+
+    fn light_work(&self) -> usize {
+        self.sockets().reactor.work_done().wrapping_sub(self.queued_work.get())
     }
 
     /// Runs a short step for a connection that is not known to be heavy. Many heavy connections may become readable at
@@ -290,14 +326,16 @@ impl EventLoop {
     /// little input are served immediately.
     async fn run_probe<R>(self: &Rc<Self>, number: Number, steps: impl FnOnce(&mut Sockets) -> R) -> R {
         let are_many_heavy = || self.newly_heavy.get() >= NEWLY_HEAVY_MAX;
-        if are_many_heavy() && self.sockets().has_much_input(number) {
-            let _head_of_queue = self.maybe_heavy.lock().await;
-            if are_many_heavy() {
+        let must_wait = are_many_heavy() && self.sockets().has_much_input(number);
+        if must_wait {
+            let head = self.maybe_heavy.wait(|| self.light_work()).await;
+            if head.is_some() && are_many_heavy() {
                 tokio::task::yield_now().await;
                 self.newly_heavy.set(0);
             }
         }
-        let result = self.run(steps);
+
+        let result = if must_wait { self.run_queued(&self.maybe_heavy, steps) } else { self.run(steps) };
         self.newly_heavy.set(self.newly_heavy.get() + usize::from(self.is_heavy(number)));
         result
     }
@@ -450,6 +488,15 @@ impl EventLoop {
         }
     }
 
+    /// Writes one slice of the waiting large replies after each poll of the sockets.
+    async fn write_large_replies(self: Rc<Self>) {
+        loop {
+            self.writes_pending.notified().await;
+            tokio::task::yield_now().await;
+            self.run(Sockets::write_slice);
+        }
+    }
+
     /// Lets the connections run while another thread has the core, for as long as they have work.
     async fn serve_while_core_is_locked(&self) {
         for _ in 0..DEFERRALS_MAX {
@@ -541,7 +588,7 @@ impl EventLoop {
         loop {
             match poll_fn(|context| self.sockets().poll(number, context)).await {
                 Ready::Close => break,
-                Ready::Write => self.sockets().flush_more(number),
+                Ready::Write => self.run(|sockets| sockets.flush_more(number)),
                 Ready::Resume => {
                     // Other connections run first.
                     tokio::task::yield_now().await;

@@ -2,13 +2,13 @@
 //! then writes its output. Nothing here is asynchronous or decides the content of a reply; the parent module schedules
 //! the steps.
 
-use crate::reactor::{Connection, ITERATION_WORK, Number, Reactor, Turn};
+use super::large_writes::LargeWrites;
+use crate::reactor::{ByNumber, Connection, ITERATION_WORK, Number, Reactor, Turn};
 use crate::server::driver::{Driver, Feeder};
 use crate::server::tls::TlsSession;
 use crate::telemetry::metrics;
-use hashbrown::HashMap;
 use socket2::SockRef;
-use std::io::{self, Read};
+use std::io::{self, IoSlice, Read};
 use std::mem::MaybeUninit;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -38,6 +38,8 @@ struct Slot {
     awaits_input: bool,
     /// The socket's send buffer is full, and output is still pending.
     blocked: bool,
+    /// The connection waits in [`LargeWrites`].
+    is_queued: bool,
     /// The connection is closed once its output is sent.
     closing: bool,
 }
@@ -74,7 +76,8 @@ pub struct Sockets {
     /// The reactor's work when all borrowed links were last read.
     links_read_at: usize,
     pub reactor: Reactor,
-    slots: HashMap<Number, Slot>,
+    slots: ByNumber<Slot>,
+    pub large_writes: LargeWrites,
     /// The reactor's outputs that have not been carried out yet.
     pub effects: Turn,
     /// The connection that sent last, and since when it has been the only sender, ms.
@@ -92,7 +95,8 @@ impl Sockets {
             links_read_at: 0,
             driver,
             reactor,
-            slots: HashMap::new(),
+            slots: ByNumber::default(),
+            large_writes: LargeWrites::default(),
             effects: Turn::default(),
             last_sender: (0, 0),
             buffer,
@@ -101,7 +105,15 @@ impl Sockets {
 
     /// Adds the socket of a connection that the reactor has opened.
     pub fn open(&mut self, number: Number, stream: TcpStream, tls_session: Option<TlsSession>) {
-        let slot = Slot { stream, tls_session, waker: None, awaits_input: false, blocked: false, closing: false };
+        let slot = Slot {
+            stream,
+            tls_session,
+            waker: None,
+            awaits_input: false,
+            blocked: false,
+            is_queued: false,
+            closing: false,
+        };
         self.slots.insert(number, slot);
     }
 
@@ -117,7 +129,7 @@ impl Sockets {
         if self.are_links_overdue() || self.effects.submissions.len() >= SUBMISSIONS_MAX {
             self.feeder.feed(self.reactor.generation(), &mut self.effects.submissions, false);
         }
-        self.flush_and_close();
+        self.flush_and_close(input.map(|(number, _)| number));
     }
 
     /// Peers wait for no more than [`ITERATION_WORK`], however many clients are ready.
@@ -157,24 +169,63 @@ impl Sockets {
         reactor.count_reads(|| driver.clock.now_ms() - now_ms);
     }
 
-    /// Writes the output that the reactor has produced, and closes the connections that it has ended.
-    fn flush_and_close(&mut self) {
+    /// Writes the output that the reactor has produced, and closes the connections that it has ended. The replies
+    /// to `requester` go ahead of the watch events for other connections.
+    fn flush_and_close(&mut self, requester: Option<Number>) {
         let mut flush = std::mem::take(&mut self.effects.flush);
-        flush.sort_unstable();
+        flush.sort_unstable_by_key(|number| (Some(*number) != requester, *number));
         flush.dedup();
         for number in flush.drain(..) {
-            self.flush(number);
-            let Some(slot) = self.slots.get(&number) else { continue };
-            // Wake the task only if it has something to do.
-            let resumes = || self.reactor.can_resume(number, self.driver.outstanding());
-            if !slot.awaits_input || slot.blocked || slot.closing || resumes() {
-                slot.wake();
-            }
+            self.flush_fairly(number);
+            self.wake_if_ready(number);
         }
         self.effects.flush = flush;
         for _ in 0..CLOSES_MAX {
             let Some(number) = self.effects.close.pop() else { break };
             self.close(number);
+        }
+        self.request_step();
+    }
+
+    /// Wakes a connection's task after a write, if it has something to do.
+    fn wake_if_ready(&self, number: Number) {
+        let Some(slot) = self.slots.get(number) else { return };
+        let resumes = || self.reactor.can_resume(number, self.driver.outstanding());
+        if !slot.awaits_input || slot.blocked || slot.closing || resumes() {
+            slot.wake();
+        }
+    }
+
+    /// Like [`Sockets::flush`], but a shared reply may have to wait for [`Sockets::write_slice`].
+    fn flush_fairly(&mut self, number: Number) {
+        let is_shared = self.reactor.connection(number).is_some_and(Connection::has_shared_reply);
+        // Output without a lease is withheld at once (LEASE-1).
+        if !is_shared || !self.reactor.may_send(number, || self.driver.clock.now_ms()) {
+            self.flush(number);
+            return;
+        }
+
+        let Some(slot) = self.slots.get_mut(number).filter(|slot| !slot.is_queued) else { return };
+        slot.is_queued = !self.large_writes.admit(number, slot.blocked);
+        if !slot.is_queued {
+            let sent = self.flush(number);
+            self.large_writes.count_written(sent);
+        }
+    }
+
+    /// Writes one slice of the shared replies that wait.
+    pub fn write_slice(&mut self) {
+        self.large_writes.begin_slice();
+        while let Some(number) = self.large_writes.dequeue() {
+            let Some(slot) = self.slots.get_mut(number) else { continue };
+            slot.is_queued = false;
+
+            // The task of a closing connection writes the rest itself.
+            if !slot.closing {
+                let sent = self.flush(number);
+                self.large_writes.count_written(sent);
+                self.wake_if_ready(number);
+            }
         }
         self.request_step();
     }
@@ -199,16 +250,19 @@ impl Sockets {
 
     /// Runs the reactor's periodic check of all connections.
     pub fn enforce_limits(&mut self, now_ms: i64) {
+        // These clients wait for the server, and must not count as stalled.
+        self.large_writes.not_begun().for_each(|number| self.reactor.excuse_stall(number));
+
         self.reactor.enforce_limits(self.driver.watches.bytes_of_others(self.id), now_ms, &mut self.effects);
         self.driver.watches.update(self.id, &mut self.reactor);
-        self.flush_and_close();
+        self.flush_and_close(None);
     }
 
     /// Wakes the connections whose turn in a rate limit has come.
     pub fn resume_paced(&mut self, now_ms: i64) {
         let mut turn = Turn::default();
         self.reactor.resume_paced(now_ms, &mut turn);
-        turn.flush.iter().filter_map(|number| self.slots.get(number)).for_each(Slot::wake);
+        turn.flush.iter().filter_map(|number| self.slots.get(*number)).for_each(Slot::wake);
     }
 
     /// Submits the collected requests and the packets of peers. For a sole client, this thread also writes the log.
@@ -217,16 +271,16 @@ impl Sockets {
         self.feeder.feed(self.reactor.generation(), &mut self.effects.submissions, is_sole_client);
     }
 
-    /// Writes as much output as the socket accepts.
-    pub fn flush(&mut self, number: Number) {
-        let Some(slot) = self.slots.get_mut(&number) else { return };
+    /// Writes as much output as the socket accepts, and returns the number of bytes.
+    pub fn flush(&mut self, number: Number) -> usize {
+        let Some(slot) = self.slots.get_mut(number) else { return 0 };
         if !self.reactor.may_send(number, || self.driver.clock.now_ms()) {
             slot.blocked = false;
-            return;
+            return 0;
         }
-        let sent = self.reactor.write_output(number, |bytes| match &mut slot.tls_session {
-            Some(tls_session) => tls_session.send(&slot.stream, bytes),
-            None => send(&slot.stream, bytes),
+        let sent = self.reactor.write_output(number, |parts| match &mut slot.tls_session {
+            Some(tls_session) => tls_session.send(&slot.stream, &mut parts.map(IoSlice::new)),
+            None => send(&slot.stream, &mut parts.map(IoSlice::new)),
         });
         let tls_blocked = sent.is_ok() && slot.tls_session.as_ref().is_some_and(TlsSession::is_blocked);
         let sent = sent.unwrap_or_else(|_| {
@@ -236,25 +290,27 @@ impl Sockets {
         });
         let waits = self.reactor.sent(number, sent, || self.driver.clock.now_ms());
         slot.blocked = waits || tls_blocked;
+        sent
     }
 
-    /// Like [`Sockets::flush`], for use outside a step. The sent bytes may free memory for a waiting connection.
+    /// Continues to write to a socket that was full. The sent bytes may free memory for a waiting connection.
     pub fn flush_more(&mut self, number: Number) {
-        self.flush(number);
+        self.flush_fairly(number);
         self.request_step();
     }
 
     /// Starts to write the output of a closing connection, unless its socket is full.
     pub fn flush_remaining(&mut self, number: Number) {
-        let is_writable = self.slots.get(&number).is_some_and(|slot| !slot.blocked);
+        let is_writable = self.slots.get(number).is_some_and(|slot| !slot.blocked);
         if is_writable && self.reactor.connection(number).is_some_and(Connection::has_output) {
-            self.flush_more(number);
+            self.flush(number);
+            self.request_step();
         }
     }
 
     /// Closes the connection once its output is sent.
     pub fn close(&mut self, number: Number) {
-        if let Some(slot) = self.slots.get_mut(&number) {
+        if let Some(slot) = self.slots.get_mut(number) {
             slot.closing = true;
             slot.wake();
         }
@@ -262,18 +318,18 @@ impl Sockets {
 
     /// Wakes the blocked connections that stopped reading ahead. No other event wakes them when memory is free again.
     pub fn wake_blocked(&self) {
-        self.slots.values().filter(|slot| slot.blocked && !slot.awaits_input).for_each(Slot::wake);
+        self.slots.iter().map(|(_, slot)| slot).filter(|slot| slot.blocked && !slot.awaits_input).for_each(Slot::wake);
     }
 
     /// Polls for the next action of the connection's task.
     pub fn poll(&mut self, number: Number, context: &mut Context<'_>) -> Poll<Ready> {
-        let Some(slot) = self.slots.get_mut(&number).filter(|slot| !slot.closing) else {
+        let Some(slot) = self.slots.get_mut(number).filter(|slot| !slot.closing) else {
             return Poll::Ready(Ready::Close);
         };
         if !slot.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             slot.waker = Some(context.waker().clone());
         }
-        if slot.blocked && slot.stream.poll_write_ready(context).is_ready() {
+        if slot.blocked && !slot.is_queued && slot.stream.poll_write_ready(context).is_ready() {
             return Poll::Ready(Ready::Write);
         }
         let load = self.driver.outstanding();
@@ -289,7 +345,7 @@ impl Sockets {
 
     /// Waits until a closing connection's socket is writable. Returns false if there is nothing more to send.
     pub fn poll_drain(&self, number: Number, context: &mut Context<'_>) -> Poll<bool> {
-        match self.slots.get(&number).filter(|slot| slot.blocked) {
+        match self.slots.get(number).filter(|slot| slot.blocked) {
             Some(slot) => slot.stream.poll_write_ready(context).map(|ready| ready.is_ok()),
             None => Poll::Ready(false),
         }
@@ -298,12 +354,12 @@ impl Sockets {
     /// Whether at least [`MUCH_INPUT`] bytes wait in the connection's socket.
     pub fn has_much_input(&self, number: Number) -> bool {
         let peek = |slot: &Slot| SockRef::from(&slot.stream).peek(&mut [MaybeUninit::uninit(); MUCH_INPUT]).ok();
-        self.slots.get(&number).and_then(peek) == Some(MUCH_INPUT)
+        self.slots.get(number).and_then(peek) == Some(MUCH_INPUT)
     }
 
     /// Reads the socket and runs a step. Returns whether the client is still connected.
     pub fn receive(&mut self, number: Number) -> bool {
-        let Some(slot) = self.slots.get_mut(&number) else { return false };
+        let Some(slot) = self.slots.get_mut(number) else { return false };
         let received = match &mut slot.tls_session {
             Some(tls_session) => tls_session.receive(&slot.stream, &mut self.buffer),
             None => read(&slot.stream, &mut self.buffer[..self.reactor.read_max(number).min(READ_MAX)]),
@@ -328,7 +384,7 @@ impl Sockets {
     /// Runs one step for a client that has disconnected, because its last requests may include closeSession. `reads`
     /// counts the reads of its socket.
     pub fn process_remaining(&mut self, number: Number, reads: &mut usize) -> Leftover {
-        let Some(slot) = self.slots.get_mut(&number) else { return Leftover::Nothing };
+        let Some(slot) = self.slots.get_mut(number) else { return Leftover::Nothing };
         let mut count = 0;
         if !self.reactor.can_resume(number, self.driver.outstanding()) {
             if self.reactor.is_pooled(number) {
@@ -358,18 +414,29 @@ impl Sockets {
 
     /// Removes a connection's socket and returns it.
     pub fn remove(&mut self, number: Number) -> Option<TcpStream> {
-        let Slot { stream, mut tls_session, .. } = self.slots.remove(&number)?;
+        let Slot { stream, mut tls_session, .. } = self.slots.remove(number)?;
         tls_session.iter_mut().for_each(|tls_session| tls_session.close(&stream));
         Some(stream)
     }
 }
 
 /// Writes until the socket would block. Returns the number of bytes written.
-fn send(stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+fn send(stream: &TcpStream, mut parts: &mut [IoSlice<'_>]) -> io::Result<usize> {
+    // Skips the empty parts in front.
+    IoSlice::advance_slices(&mut parts, 0);
+
     let mut sent = 0;
-    while sent < bytes.len() {
-        match stream.try_write(&bytes[sent..]) {
-            Ok(count) => sent += count,
+    loop {
+        let written = match &*parts {
+            [] => break,
+            [only] => stream.try_write(only),
+            several => stream.try_write_vectored(several),
+        };
+        match written {
+            Ok(count) => {
+                sent += count;
+                IoSlice::advance_slices(&mut parts, count);
+            }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
             Err(error) => return Err(error),
         }

@@ -8,7 +8,7 @@ use crate::os::platform;
 use crate::os::resolver;
 use crate::os::resolver::look_up;
 use crate::server::net::addresses::connect_to_any;
-use crate::server::thread;
+use crate::server::threads::{sleep, thread};
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::HashSet;
 use std::io::{self, Write};
@@ -99,7 +99,9 @@ impl Shared {
             others
                 .filter_map(|id| address_book.election_ports(id).pop())
                 .for_each(|(host, _)| self.peers.credentials.renew(&host));
-            std::thread::sleep(Duration::from_secs(1));
+            if !sleep(Duration::from_secs(1)) {
+                return;
+            }
         }
     }
 

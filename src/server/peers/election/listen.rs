@@ -15,8 +15,8 @@ use crate::server::net::named_port;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
 use crate::server::peers::address_book::AddressBook;
 use crate::server::peers::ports;
-use crate::server::{ServerError, locked, thread};
-use crate::telemetry::log_output;
+use crate::server::threads::{Group, sleep};
+use crate::server::{ELECTION_PORT, ServerError, locked, thread};
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -25,8 +25,6 @@ use std::time::{Duration, Instant};
 
 /// Attempts at binding unless `electionPortBindRetry` says otherwise.
 const BIND_ATTEMPTS: u32 = 3;
-/// The exit code of the Java server when it cannot listen for other members (`ExitCode.UNABLE_TO_BIND_QUORUM_PORT`).
-const UNABLE_TO_BIND: i32 = 14;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Fails if this member can bind none of its election addresses. A host name that is unknown or stale is no obstacle,
@@ -55,22 +53,21 @@ pub(in crate::server) fn reserve_election_port(
     obstacles.pop().filter(|_| is_blocked).map_or(Ok(reserved), Err)
 }
 
-/// Waits for the election port as long as a listener would, and ends the process in the same way.
-pub(in crate::server) fn await_election_port(config: &Config, me: ServerId) -> Vec<Reservation> {
+/// Waits for the election port as long as a listener would, and fails in the same way.
+pub(in crate::server) fn await_election_port(config: &Config, me: ServerId) -> Result<Vec<Reservation>, ServerError> {
     let attempts = u32::try_from(config.election_port_bind_retry).unwrap_or(BIND_ATTEMPTS);
     let warnings = LogLimit::<()>::default();
 
     let mut failed = 0;
     loop {
         let (address, error) = match reserve_election_port(config, me) {
-            Ok(reserved) => return reserved,
+            Ok(reserved) => return Ok(reserved),
             Err(obstacle) => obstacle,
         };
 
         failed += 1;
         if failed == attempts {
-            report_failure(&address, me, &error);
-            log_output::exit(UNABLE_TO_BIND);
+            return Err(report_failure(&address, me, &error));
         }
         if warnings.allows(()) {
             tracing::warn!(address = bracketed(&address), %error, "cannot listen on the election port; retrying");
@@ -79,13 +76,16 @@ pub(in crate::server) fn await_election_port(config: &Config, me: ServerId) -> V
     }
 }
 
-fn report_failure(address: &HostPort, me: ServerId, error: &io::Error) {
+fn report_failure(address: &HostPort, me: ServerId, error: &io::Error) -> ServerError {
     tracing::error!(
         address = bracketed(address),
         %error,
         "cannot listen on the election address of server.{me}: check that the address belongs to this host, that myid is \
          correct, and that no other process uses the port"
     );
+
+    let error = io::Error::new(error.kind(), format!("{}: {error}", bracketed(address)));
+    ServerError::System { what: ELECTION_PORT, error }
 }
 
 /// The listeners of this server.
@@ -111,9 +111,9 @@ impl Listeners {
             let (shared, alive) = (shared.clone(), alive.clone());
             thread("election".into(), move || {
                 let Some(error) = one.run(&shared, &address) else { return };
-                report_failure(&address, shared.peers.me, &error);
+                let failure = report_failure(&address, shared.peers.me, &error);
                 if alive.fetch_sub(1, Ordering::Relaxed) == 1 {
-                    log_output::exit(UNABLE_TO_BIND);
+                    Group::current().fail(failure);
                 }
             })?;
         }
@@ -205,7 +205,9 @@ fn bind_with_retries(address: &HostPort, attempts: u32, closed: impl Fn() -> boo
                 }
             }
         }
-        std::thread::sleep(PAUSE);
+        if !sleep(PAUSE) {
+            break;
+        }
     }
     Ok(None)
 }

@@ -17,6 +17,7 @@ use crate::consensus::extension::Extension;
 use crate::consensus::zab::ServerId;
 use crate::member::Configuration;
 use crate::os::log_limit::LogLimit;
+use crate::server::threads::Group;
 use crate::server::{ServerError, thread};
 use listen::Listeners;
 use std::io::{self, Read};
@@ -53,7 +54,7 @@ fn bracketed((host, port): &HostPort) -> String {
 }
 
 impl Election {
-    /// Listens on the election ports. Other threads look the names up and bind; they end the process with exit code 14
+    /// Listens on the election ports. Other threads look the names up and bind; they end the server with an error
     /// if no address is available, because no other member could reach this one.
     pub fn start(peers: &Arc<Peers>) -> Result<Election, ServerError> {
         let config = &peers.config;
@@ -137,6 +138,8 @@ impl Shared {
     /// Makes this the connection to the peer, and starts the thread that sends on it. The caller must read it.
     fn attach(self: &Arc<Self>, peer: ServerId, socket: TcpStream) -> Option<Arc<TcpStream>> {
         let socket = Some(Arc::new(socket)).filter(|_| !self.is_closed())?;
+        // The port may close before the table has this connection.
+        Group::current().interrupt_on_cancel(&socket);
         self.table.connect(peer, socket.clone(), self.lists(peer));
         let (shared, sending) = (self.clone(), socket.clone());
         if thread("election-send".into(), move || shared.table.write(peer, &sending)).is_err() {

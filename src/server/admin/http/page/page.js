@@ -15,7 +15,7 @@ $("commands-link").href = commands || "/";
 // ---- load -------------------------------------------------------------------------------------
 
 const charts = {
-  rate: new Chart($("c-rate"), [["requests", color("--blue")], ["replies", color("--teal")]], count),
+  rate: new Chart($("c-rate"), [["requests", color("--blue")], ["packets sent", color("--teal")]], count),
   latency: new Chart($("c-latency"), [["request", color("--blue")], ["fsync", color("--amber")]], (v) => fixed(v) + " ms"),
   bytes: new Chart($("c-bytes"), [["received", color("--violet")]], bytes, 1024),
   connections: new Chart($("c-connections"), [["connections", color("--blue")], ["outstanding", color("--amber")]], count),
@@ -30,8 +30,9 @@ function rates(later, before) {
   const mean = (sum, number) => (delta(number) > 0 && delta(sum) >= 0 ? delta(sum) / delta(number) : null);
   const latency = mean("latency_sum_ms", "latency_count");
   const sync = mean("sync_sum_us", "syncs");
+  // `received` also counts four-letter words, such as this page's own status queries. Only clients' requests have a latency.
   return {
-    at: later.at_ms, requests: each("received"), replies: each("sent"), bytes: each("bytes_received"), latency,
+    at: later.at_ms, requests: each("latency_count"), sent: each("sent"), bytes: each("bytes_received"), latency,
     sync: sync === null ? null : sync / 1000, connections: later.connections, outstanding: later.outstanding,
   };
 }
@@ -48,7 +49,7 @@ function drawLoad() {
   const points = samples.slice(1).map((later, at) => rates(later, samples[at]));
   const series = (...names) => names.map((name) => points.map((point) => point[name]));
   const times = points.map((point) => point.at);
-  charts.rate.set(times, series("requests", "replies"));
+  charts.rate.set(times, series("requests", "sent"));
   charts.latency.set(times, series("latency", "sync"));
   charts.bytes.set(times, series("bytes"));
   charts.connections.set(times, series("connections", "outstanding"));
@@ -76,7 +77,6 @@ function drawHead({ serving: hasRole, guard, sickness, set_aside: setAside, zxid
   mode.className = "badge " + (serving ? (stats.server_state === "leader" ? "leader" : "serving") : "down");
   $("peer").textContent = peer ?? "";
   $("zxid").textContent = zxid;
-  $("uptime").textContent = duration(stats.uptime);
   $("version").textContent = srvr.version.split("-")[0];
   $("version").title = srvr.version;
   $("t-nodes").textContent = count(srvr.node_count);
@@ -208,6 +208,8 @@ async function lookCloser() {
   try {
     await lookAtConnections();
     top = await get("api/top", credentials).catch(() => null);
+    // This is the uptime of the process. That of `server_stats` restarts with each election, as in Apache ZooKeeper.
+    $("uptime").textContent = top ? duration(top.uptime_ms) : "–";
     drawTalkers();
     drawWatches(await get("api/watches"));
   } catch { /* `look` says it. */ }

@@ -1,8 +1,8 @@
 //! Tests of the web page and its API.
 
 use super::super::PageAccess;
+use super::super::Peer;
 use super::super::page::CONNECTIONS_MAX;
-use super::super::routes::Peer;
 use super::*;
 use crate::server::tls::tests as tls;
 

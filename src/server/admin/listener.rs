@@ -1,7 +1,7 @@
-//! Accepts the connections of the admin server, and limits their number, their header size and their idle time.
+//! The HTTP listener of the admin port and the metrics port. It limits the number of connections, their header size and
+//! their idle time. Must not depend on any route.
 
-use super::routes::Peer;
-use crate::server::net::limits::{Connections, PortKind};
+use crate::server::net::limits::Connections;
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::{Https, Stream};
 use axum::body::Body;
@@ -11,77 +11,81 @@ use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
-/// The maximum size of a request line with its headers, in bytes.
-const HEAD_MAX: usize = 32 << 10;
-/// The maximum number of headers in a request.
-const HEADERS_MAX: usize = 64;
-/// Pause after a failed accept.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The maximum number of connections to a port.
+const CONNECTIONS_MAX: usize = 256;
 /// `Strict-Transport-Security`, as Jetty sends it.
 const HSTS: &str = "max-age=86400; includeSubDomains";
 
-/// Accepts and serves connections until the future is dropped.
-pub async fn accept(
-    mut listener: NamedPort,
-    limits: Connections,
-    idle: Option<Duration>,
-    routes: Router,
-    https: Option<Arc<Https>>,
-) {
-    https.clone().map(Https::watch).map(tokio::spawn);
-    loop {
-        let (socket, peer) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::debug!(%error, "accept failed on the admin port");
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            }
-        };
-        let Some(permit) = limits.admit(peer.ip()).filter(|_| PortKind::Http.may_keep(&socket)) else {
-            tracing::debug!(%peer, "too many connections to the admin server");
-            continue;
-        };
+/// The two IP addresses of the caller's connection. They are taken from the socket, because headers can be forged.
+#[derive(Debug, Clone, Copy)]
+pub struct Peer {
+    pub address: IpAddr,
+    /// The local address to which the caller has connected.
+    pub local_address: IpAddr,
+}
+
+/// What differs between the ports.
+#[derive(Clone, Copy)]
+pub struct Listener {
+    /// For the log.
+    pub name: &'static str,
+    pub connections_of_address_max: usize,
+    /// The maximum size of a request line with its headers.
+    pub head_bytes_max: usize,
+    pub headers_max: usize,
+    pub idle: Option<Duration>,
+    /// Whether HTTPS responses have [`HSTS`].
+    pub sends_hsts: bool,
+}
+
+impl Listener {
+    /// Accepts and serves connections until the future is dropped.
+    pub async fn serve(self, port: NamedPort, routes: Router, https: Option<Arc<Https>>) {
+        https.clone().map(Https::watch).map(tokio::spawn);
+
+        let limits = Connections::new(self.connections_of_address_max, CONNECTIONS_MAX);
+        port.serve(self.name, limits, |socket, peer| self.connection(socket, peer, routes.clone(), https.clone()))
+            .await;
+    }
+
+    async fn connection(self, socket: TcpStream, peer: SocketAddr, routes: Router, https: Option<Arc<Https>>) {
         let local_address = socket.local_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |own| own.ip().to_canonical());
-        let (routes, https) = (routes.clone(), https.clone());
-        tokio::spawn(async move {
-            let Some(socket) = Https::accept(https.as_deref(), socket, peer.ip()).await else { return };
-            let is_tls = matches!(socket, Stream::Right(_));
-            let busy = Arc::new(AtomicUsize::new(0));
-            let socket = Idle { socket, limit: idle, timer: None, busy: busy.clone() };
-            let routes = TowerToHyperService::new(routes);
-            let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
-                let (routes, busy) = (routes.clone(), Busy::new(&busy));
-                async move {
-                    let mut request = request.map(Body::new);
-                    request.extensions_mut().insert(Peer { address: peer.ip(), local_address });
-                    let mut answered = answer(&routes, request).await;
-                    if let (Ok(response), true) = (&mut answered, is_tls) {
-                        response
-                            .headers_mut()
-                            .insert(header::STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
-                    }
-                    drop(busy);
-                    answered
+        let Some(socket) = Https::accept(https.as_deref(), socket, peer.ip()).await else { return };
+        let sends_hsts = self.sends_hsts && matches!(socket, Stream::Right(_));
+        let busy = Arc::new(AtomicUsize::new(0));
+        let socket = Idle { socket, limit: self.idle, timer: None, busy: busy.clone() };
+
+        let routes = TowerToHyperService::new(routes);
+        let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
+            let (routes, busy) = (routes.clone(), Busy::new(&busy));
+            async move {
+                let mut request = request.map(Body::new);
+                request.extensions_mut().insert(Peer { address: peer.ip(), local_address });
+                let mut answered = answer(&routes, request).await;
+                if let (Ok(response), true) = (&mut answered, sends_hsts) {
+                    response.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
                 }
-            });
-            let mut builder = hyper::server::conn::http1::Builder::new();
-            builder.max_buf_size(HEAD_MAX).max_headers(HEADERS_MAX).timer(TokioTimer::new());
-            builder.header_read_timeout(idle.unwrap_or(Duration::from_secs(3600)));
-            if let Err(error) = builder.serve_connection(TokioIo::new(socket), service).await {
-                tracing::debug!(%peer, %error, "a connection to the admin server failed");
+                drop(busy);
+                answered
             }
-            drop(permit);
         });
+
+        let mut builder = hyper::server::conn::http1::Builder::new();
+        builder.max_buf_size(self.head_bytes_max).max_headers(self.headers_max).timer(TokioTimer::new());
+        builder.header_read_timeout(self.idle.unwrap_or(Duration::from_secs(3600)));
+        if let Err(error) = builder.serve_connection(TokioIo::new(socket), service).await {
+            tracing::debug!(%peer, %error, "a connection to the {} failed", self.name);
+        }
     }
 }
 

@@ -1,0 +1,74 @@
+//! The state machines that only a member of an ensemble has. Must not replace the role. [`super::election`],
+//! [`super::healing`] and [`super::supervision`] drive them.
+
+use super::dial::Dialler;
+use super::failover::Failover;
+use super::healing::GuardLog;
+use super::health::Vitals;
+use super::slow_disk::DiskLag;
+use super::voter_reports::VoterReports;
+use super::{Settings, reconfig};
+use crate::arbiter::{self, Arbiter};
+use crate::consensus::election::Election;
+use crate::consensus::membership::Membership;
+use crate::consensus::zab::ServerId;
+use crate::disk::markers::Markers;
+use crate::state::tree::Tree;
+
+/// What a member of an ensemble keeps across its roles.
+pub(super) struct Quorum {
+    pub me: ServerId,
+    pub election: Election,
+    pub membership: Membership<()>,
+    pub arbiter: Arbiter,
+    pub guard_log: GuardLog,
+    pub failover: Failover,
+    pub reports: VoterReports,
+    pub disk: DiskLag,
+    pub vitals: Vitals,
+    /// When the core last refused packets. The silence of its peers counts from then at the earliest.
+    pub reading_since_ms: i64,
+    /// The leader of the next role, if it is known without an election.
+    pub successor: Option<ServerId>,
+    /// Since when every leader has had an older epoch than this server's data.
+    pub stale_leaders_since_ms: Option<i64>,
+    pub dialler: Dialler,
+}
+
+impl Quorum {
+    pub fn new(
+        membership: Membership<()>,
+        settings: &Settings,
+        tree: &Tree,
+        loss: Option<String>,
+        markers: Markers,
+    ) -> Self {
+        let mut election = Election::new(membership.me(), reconfig::voters(&membership), settings.notification_pauses);
+        election.rest();
+        let rules = arbiter::Settings {
+            me: membership.me(),
+            is_enabled: settings.self_healing,
+            force_sync: settings.force_sync,
+            has_oracle: settings.oracle,
+            times: settings.times,
+            pause_min_ms: settings.check_interval_ms,
+            silence_max_ms: settings.times.sync_ms.max(3 * settings.health.unit_ms),
+        };
+
+        Quorum {
+            me: membership.me(),
+            election,
+            arbiter: Arbiter::new(rules, markers, loss, tree, membership.active()),
+            guard_log: Default::default(),
+            failover: Failover::new(membership.me(), settings.health),
+            reports: VoterReports::new(settings.health),
+            disk: Default::default(),
+            vitals: Vitals::new(membership.me(), settings.health, settings.times.sync_ms),
+            reading_since_ms: 0,
+            membership,
+            successor: None,
+            stale_leaders_since_ms: None,
+            dialler: Dialler::default(),
+        }
+    }
+}
