@@ -1,33 +1,29 @@
-#!/usr/bin/env python3
 """Where members are found: by names whose addresses change, by names that a member itself cannot look up, by IPv6, and by two
 addresses of which one is dead.
 
-  addresses.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as of scenario.py. Names need a mount of their own, dead addresses networks of their own: without root, these
+Names need a mount of their own, dead addresses networks of their own: without root, these
 are skipped aloud.
 """
 
 import os
 import socket
 import subprocess
-import sys
 import time
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "stress", "faults"))
-import faults  # noqa: E402
-import scenario  # noqa: E402
-from hosts import Network  # noqa: E402
-from scenario import JAVA3, JAVA_LEADS, OX3, OX_LEADS, Load, Skip, check_everything  # noqa: E402
-from zk import NODE_EXISTS, Client, ZkError  # noqa: E402
+import pytest
+from harness.client import NODE_EXISTS, Client, ZkError
+from harness.ensemble import JAVA3, JAVA_LEADS, OX3, OX_LEADS, Ensemble
+from harness.hosts import Hosts, obstacle
+from harness.load import Load, check_everything
+from harness.scenarios import scenarios
 
 
-class Named(scenario.Ensemble):
+class Named(Ensemble):
     """Members are known by names, and each has a file of names of its own in the place of /etc/hosts."""
 
     def __init__(self, kinds, extra=()):
         if os.geteuid() != 0 or subprocess.run(["unshare", "-m", "true"], capture_output=True).returncode:
-            raise Skip("a file of names for each member needs root, and mounts of its own")
+            pytest.skip("a file of names for each member needs root, and mounts of its own")
         super().__init__(kinds, hosts={id: (f"member-{id}.test",) for id in kinds}, extra=extra)
         self.at = {id: f"127.0.0.{id}" for id in kinds}
         for id in kinds:
@@ -38,10 +34,10 @@ class Named(scenario.Ensemble):
         with open(f"{self.folder}/{id}/hosts", "w") as file:
             file.write("127.0.0.1 localhost\n" + "".join(f"{self.at[n]} member-{n}.test\n" for n in known))
 
-    def command(self, id):
+    def prefix(self, id):
         # Nobody else is asked for names: a name server that is silent would take seconds.
         mount = 'mount --bind /dev/null /etc/resolv.conf; mount --bind "$0" /etc/hosts && exec "$@"'
-        return ["unshare", "-m", "sh", "-c", mount, f"{self.folder}/{id}/hosts", *super().command(id)]
+        return ["unshare", "-m", "sh", "-c", mount, f"{self.folder}/{id}/hosts"]
 
 
 def address_changes(kinds):
@@ -100,8 +96,8 @@ def all_addresses_of_ipv6(kinds):
     try:
         socket.socket(socket.AF_INET6).bind(("::1", 0))
     except OSError as error:
-        raise Skip(f"no IPv6 here: {error}") from error
-    ensemble = scenario.Ensemble(kinds, hosts=("[::1]",), extra=["quorumListenOnAllIPs=true"])
+        pytest.skip(f"no IPv6 here: {error}")
+    ensemble = Ensemble(kinds, hosts=("[::1]",), extra=["quorumListenOnAllIPs=true"])
     # lib/java-server is told to do without IPv6; the last word counts.
     ensemble.environment = {"SERVER_JVMFLAGS": "-Djava.net.preferIPv4Stack=false"}
     try:
@@ -110,21 +106,21 @@ def all_addresses_of_ipv6(kinds):
         ensemble.end()
 
 
-class OnTwoPaths(scenario.Ensemble):
+class OnTwoPaths(Ensemble):
     """Each member is on a host of its own, which has an address on either of two networks. Clients come by the first."""
 
     def __init__(self, kinds):
-        why = faults.missing()
+        why = obstacle()
         if why:
-            raise Skip(why)
-        self.network = Network(len(kinds), paths=2)
+            pytest.skip(why)
+        self.network = Hosts(len(kinds), paths=2)
         super().__init__(kinds, hosts={id: (self.network.address(id, 0), self.network.address(id, 1)) for id in kinds})
 
     def client(self, id):
         return self.network.address(id), self.ports[id][0]
 
-    def command(self, id):
-        return ["nsenter", f"--net=/var/run/netns/{self.network.host(id)}", *super().command(id)]
+    def prefix(self, id):
+        return self.network.prefix(id)
 
     def only(self, path):
         """The other path is dead from now on: packets vanish, and nobody is told."""
@@ -163,7 +159,7 @@ def one_path_is_dead(kinds):
     ensemble = OnTwoPaths(kinds)
     try:
         ensemble.only(path=1)
-        ensemble.start_led_by_3(patience=90)
+        ensemble.start_led_by_3(timeout_s=90)
         took = [ensemble.whole("one")]
         load = Load(ensemble, "load")
         load.start()
@@ -182,7 +178,7 @@ def one_path_is_dead(kinds):
         ensemble.end()
 
 
-scenario.SCENARIOS = [
+test = scenarios([
     ("ox-address-changes", address_changes, OX3),
     ("ox-own-name-is-unknown", own_name_is_unknown, OX3),
     ("ox-all-addresses-of-ipv6", all_addresses_of_ipv6, OX3),
@@ -191,7 +187,4 @@ scenario.SCENARIOS = [
     ("ox-leads-one-path-is-dead", one_path_is_dead, OX_LEADS),
     ("java-leads-one-path-is-dead", one_path_is_dead, JAVA_LEADS),
     ("java-one-path-is-dead", one_path_is_dead, JAVA3),
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

@@ -1,21 +1,17 @@
-#!/usr/bin/env python3
 """What members tell their operators: an ensemble of the original and one of ours, with a leader, followers and an observer, are asked
 the same, by every four-letter word and every command of the admin server. Values that differ by nature are compared by their form.
-
-  answers.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as of scenario.py.
 """
 
 import json
 import re
-import sys
 import urllib.error
 import urllib.request
 
-import scenario
-from scenario import Ensemble, free_ports, wait_for
-from zk import Client, mode, word
+from harness.client import Client, mode, word
+from harness.ensemble import Ensemble
+from harness.scenarios import scenarios
+from harness.server import wait_for
+from lib.free_ports import free_ports
 
 WORDS = ("conf", "cons", "dirs", "dump", "gtmk", "hash", "isro", "mntr", "ruok", "srvr", "stat", "wchc", "wchp", "wchs")
 COMMANDS = ("configuration", "connections", "dirs", "dump", "get_trace_mask", "hash", "initial_configuration", "is_read_only", "leader",
@@ -130,10 +126,7 @@ def same_answers_read_only(kinds):
 
 
 BOTH = {1: "java", 2: "ox"}
-scenario.SCENARIOS = [
+test = scenarios([
     ("java-and-ox-same-answers", same_answers, BOTH),
     ("java-and-ox-same-answers-read-only", same_answers_read_only, BOTH),
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

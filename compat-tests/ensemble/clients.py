@@ -1,26 +1,23 @@
-#!/usr/bin/env python3
 """Real clients and systems on ensembles whose members are replaced or killed under them.
 
-  clients.py OXKEEPER JAVA_SERVER [NAME...]
-
-Arguments and last line as of scenario.py; started by clients.sh, which has Curator and kazoo at hand (CURATOR, KAZOO: the
-commands of the two loads). `kafka-*` and `hbase-*` take minutes each, and the memory of their servers.
+`kafka-*` and `hbase-*` take minutes each, and the memory of their servers.
 """
 
 import json
 import os
-import shlex
 import signal
 import subprocess
-import sys
 import threading
 import time
 
-import scenario
-from clients_hbase import hbase_kerberos
-from kafka_security import secure_for_kafka
-from leader_changes import leader_changes, systems_leader_changes
-from scenario import JAVA3, OX3, Ensemble, check_everything
+from harness import programs
+from harness.ensemble import JAVA3, OX3, Ensemble
+from harness.load import check_everything
+from harness.scenarios import scenarios
+
+from .clients_hbase import hbase_kerberos
+from .kafka_security import secure_for_kafka
+from .leader_changes import leader_changes, systems_leader_changes
 
 COMPAT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..")
 
@@ -48,8 +45,10 @@ def migration(kinds):
         ensemble.start()
         ensemble.leader()
         end = f"{ensemble.folder}/end"
-        for name in ("CURATOR", "KAZOO"):
-            command = shlex.split(os.environ[name]) + [addresses(ensemble), end]
+        commands = {"CURATOR": [*programs.installed("curator-load"), "CuratorLoad"],
+                    "KAZOO": [*programs.installed("kazoo"), f"{COMPAT}/ensemble/kazoo_load.py"]}
+        for name, command in commands.items():
+            command += [addresses(ensemble), end]
             loads[name.lower()] = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=open(f"{ensemble.folder}/{name}", "w"), text=True)
         time.sleep(4)
         began = time.time()
@@ -166,7 +165,7 @@ def members_are_replaced(ensemble, done, over):
         done.append(f"every member became {kind}")
 
 
-scenario.SCENARIOS = [
+test = scenarios([
     ("migration", migration, JAVA3),
     ("leader-changes", leader_changes, OX3),
     ("systems-leader-changes", systems_leader_changes, OX3),
@@ -177,6 +176,4 @@ scenario.SCENARIOS = [
     ("kafka-flow", flow, JAVA3),
     ("kafka-secure-flow", lambda kinds: flow(kinds, secure=True), dict.fromkeys(JAVA3, "java38")),
     ("kafka-migration", lambda kinds: system("kafka", kinds, members_are_replaced, again=True), JAVA3),
-]
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

@@ -8,9 +8,11 @@ import subprocess
 import time
 from pathlib import Path
 
-from scenario import freeze, wait_for
-from tickets import REALM, SECTION, Kerberized
-from zk import Client, ZkError, mode, word
+from harness.client import Client, ZkError, mode, word
+from harness.faults import freeze
+from harness.server import wait_for
+
+from .tickets import REALM, SECTION, Kerberized
 
 FLOW = Path(__file__).resolve().parent.parent / "systems/hbase/flow.sh"
 NO_AUTH = -102
@@ -111,7 +113,7 @@ def hbase_kerberos(kinds: dict[int, str]) -> str:
     hbase = None
     try:
         variables = enrol(ensemble)
-        ensemble.start_led_by_3(patience=120)
+        ensemble.start_led_by_3(timeout_s=120)
         hbase = HBase(ensemble, variables)
         sessions = hbase.check("on Java")
         for member in kinds:

@@ -8,12 +8,15 @@ import shlex
 import shutil
 import subprocess
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from pathlib import Path
 
-import scenario
-from healing import Kinds, Members, remove
-from scenario import Skip, wait_for
-from zk import NODE_EXISTS, Client, ZkError, word
+import pytest
+from harness import programs
+from harness.client import NODE_EXISTS, Client, ZkError, word
+from harness.server import wait_for
+
+from .healing import Members, remove
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs/disaster-recovery.md"
 THREE, FIVE, OTHERS = (1, 2, 3), (1, 2, 3, 4, 5), (4, 5, 6)
@@ -29,20 +32,14 @@ class Deployment(Members):
         self.settings = {id: re.sub(r"(?m)^server\..*\n", "", self.config(id).read_text()) for id in self.kinds}
         self.wrappers: dict[int, list[str]] = {}
         self.backup = Path(self.folder, "backup")
-        for id in self.kinds:
-            Path(self.folder, str(id), "log").touch()
 
-    def command(self, id: int) -> list[str]:
-        return self.wrappers.get(id, []) + super().command(id)
+    def prefix(self, id: int) -> list[str]:
+        return self.wrappers.get(id, [])
 
     def use(self, kind: str, *ids: int) -> None:
         """From their next start on, these servers are `ox`, `java` or the last `release`."""
-        if kind == "release":
-            if not os.environ.get("RELEASE_PROGRAM"):
-                raise Skip("RELEASE_PROGRAM does not name the program of release 23a6941")
-            scenario.COMMANDS[kind] = shlex.join([os.path.abspath(os.environ["RELEASE_PROGRAM"]), "server"])
-        if scenario.COMMANDS[kind] == "-":
-            raise Skip("no Java server")
+        if kind == "release" and not os.environ.get("RELEASE_PROGRAM"):
+            pytest.skip("RELEASE_PROGRAM does not name the program of release 23a6941")
         self.kinds.update(dict.fromkeys(ids, kind))
 
     def server_lines(self, voters: Sequence[int], observers: Sequence[int] = ()) -> list[str]:
@@ -62,7 +59,7 @@ class Deployment(Members):
         self.serve(*ids)
         self.add()
 
-    def leader(self, patience: int = 40) -> int:
+    def leader(self, timeout_s: float = 40) -> int:
         """Waits until all running servers serve. Returns the leader, or the standalone server."""
         found: list[int] = []
 
@@ -72,7 +69,7 @@ class Deployment(Members):
             found[:] = [id for id, role in modes.items() if role in ("leader", "standalone")]
             return all(modes.values()) and len(found) == 1
 
-        wait_for(is_settled, patience, pause=0.2)
+        wait_for(is_settled, timeout_s, pause=0.2)
         return found[0]
 
     def tree(self, id: int) -> str:
@@ -136,7 +133,7 @@ class Deployment(Members):
 
     def tool(self, id: int, command: str) -> None:
         """Runs a command of the manual for this server."""
-        program = shlex.split(scenario.COMMANDS["release" if self.kinds[id] == "release" else "ox"])[:-1]
+        program = programs.tool("release" if self.kinds[id] == "release" else "ox")
         for name, path in ("ZOO_CFG", self.config(id)), ("DATA_DIR", self.files(id).parent), ("BACKUP", self.backup):
             command = command.replace(name, shlex.quote(str(path)))
         first, *rest = shlex.split(command)
@@ -177,11 +174,9 @@ def transfer(source: Path, target: Path, *patterns: str, how: Callable[[Path, Pa
 Procedure = Callable[[Deployment], None]
 
 
-def scenarios(kind: str, procedures: dict[str, Procedure]) -> list[tuple[str, Callable[[Kinds], str], Kinds]]:
-    """After each procedure the servers must take a write, and still have everything after a restart."""
-
-    def run(procedure: Procedure) -> str:
-        servers = Deployment(kind)
+def run(procedure: Procedure, kind: str) -> str:
+    """After the procedure the servers must take a write, and still have everything after a restart."""
+    with Deployment(kind) as servers:
         try:
             procedure(servers)
             servers.add(1)
@@ -189,8 +184,8 @@ def scenarios(kind: str, procedures: dict[str, Procedure]) -> list[tuple[str, Ca
                 servers.restart()
         except AssertionError as error:
             raise AssertionError("\n".join([f"{error} {servers.modes()}", *map(servers.tail, servers.processes)])) from error
-        finally:
-            servers.end()
         return servers.outcome
 
-    return [(f"{kind}-{name}", lambda _, one=one: run(one), {1: kind}) for name, one in procedures.items()]
+
+def rows(procedures: dict[str, Procedure], *kinds: str) -> list[tuple[str, Callable[[str], str], str]]:
+    return [(f"{kind}-{name}", partial(run, procedure), kind) for kind in kinds for name, procedure in procedures.items()]

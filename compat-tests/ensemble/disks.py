@@ -1,9 +1,6 @@
-#!/usr/bin/env python3
 """A leader whose disk hangs, while those of the others do not; a member whose disk has no room for the leader's copy.
 
-  disks.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as of scenario.py. Each member has a file system of its own, which can be frozen: without root, all is skipped
+Each member has a file system of its own, which can be frozen: without root, all is skipped
 aloud. The original's process cannot end while its disk hangs, and keeps its connections: its followers wait for it.
 """
 
@@ -11,14 +8,15 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import time
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "stress", "faults"))
-import scenario  # noqa: E402
-from members import Disk  # noqa: E402
-from scenario import OX3, OX_LEADS, Ensemble, Skip, check_everything  # noqa: E402
-from zk import Client  # noqa: E402
+import pytest
+from harness.client import Client
+from harness.disk import Disk
+from harness.ensemble import OX3, OX_LEADS, Ensemble
+from harness.load import check_everything
+from harness.scenarios import scenarios
+from harness.server import wait_for
 
 MIB = 64
 
@@ -28,7 +26,7 @@ class OnDisks(Ensemble):
 
     def __init__(self, kinds):
         if os.geteuid() != 0:
-            raise Skip("a file system for each member needs root")
+            pytest.skip("a file system for each member needs root")
         super().__init__(kinds, extra=["syncLimit=120"])
         self.disks, self.frozen = {}, set()
         try:
@@ -38,7 +36,7 @@ class OnDisks(Ensemble):
                     file.write(f"{id}\n")
         except RuntimeError as error:
             self.end()
-            raise Skip(f"no file system in a file: {error}") from error
+            pytest.skip(f"no file system in a file: {error}")
 
     def freeze(self, id):
         subprocess.run(["fsfreeze", "--freeze", f"{self.folder}/{id}/data"], check=True)
@@ -103,7 +101,7 @@ def copy_does_not_fit(kinds):
         paths = [client.create(f"/large-{number}", b"x" * 1_000_000) for number in range(24)]
         client.end()
         ensemble.start(1)
-        scenario.wait_for(lambda: said("the disk is full"))
+        wait_for(lambda: said("the disk is full"))
         time.sleep(5)
         copies = said("SNAP sync: receiving")
         assert copies == 1, f"{copies} copies"
@@ -115,11 +113,8 @@ def copy_does_not_fit(kinds):
         ensemble.end()
 
 
-scenario.SCENARIOS = [
+test = scenarios([
     ("ox-copy-does-not-fit", copy_does_not_fit, OX3),
     ("ox-disk-of-the-leader-hangs", leader_hangs, OX3),
     ("mixed-disk-of-the-leader-hangs", leader_hangs, OX_LEADS),
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

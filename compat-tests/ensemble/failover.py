@@ -1,35 +1,16 @@
-#!/usr/bin/env python3
-"""Clients keep their connections through `move_leader` and a crash, also when the other leader is a Java server.
-
-  failover.py OXKEEPER JAVA_SERVER [NAME...]
-
-The arguments and the last line are those of scenario.py.
-"""
+"""Clients keep their connections through `move_leader` and a crash, also when the other leader is a Java server."""
 
 import struct
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-import scenario
-from admin import move_leader
-from scenario import IDLE_MS, OX3, Ensemble, free_ports
-from zk import Client
+from harness.admin import move_leader, with_admin_servers
+from harness.client import Client
+from harness.ensemble import IDLE_MS, OX3
+from harness.scenarios import scenarios
 
 VERSION_OFFSET = 32
-
-
-def with_admin_servers(kinds: dict[int, str], session_timeout_ms: int) -> tuple[Ensemble, dict[int, tuple[str, int]]]:
-    """Returns an ensemble, and the address of each Oxkeeper member's admin server."""
-    ensemble = Ensemble(kinds, extra=[f"maxSessionTimeout={session_timeout_ms}"])
-    addresses = {n: ("127.0.0.1", free_ports(1)[0]) for n, kind in kinds.items() if kind == "ox"}
-    for n, (host, port) in addresses.items():
-        config = Path(ensemble.folder, str(n), "zoo.cfg")
-        settings = f"admin.serverAddress={host}\nadmin.serverPort={port}"
-        config.write_text(config.read_text().replace("admin.enableServer=false", settings))
-    return ensemble, addresses
 
 
 def write_until(stop: threading.Event, client: Client, path: str) -> int:
@@ -92,10 +73,8 @@ def idle_leader_moves(kinds: dict[int, str]) -> str:
         ensemble.end()
 
 
-if __name__ == "__main__":
-    scenario.SCENARIOS = [
-        ("ox-leader-moves", leader_moves, OX3),
-        ("ox-idle-leader-moves", idle_leader_moves, OX3),
-        ("leader-moves-to-java", leader_moves, {1: "ox", 2: "java", 3: "ox"}),
-    ]
-    sys.exit(scenario.main())
+test = scenarios([
+    ("ox-leader-moves", leader_moves, OX3),
+    ("ox-idle-leader-moves", idle_leader_moves, OX3),
+    ("leader-moves-to-java", leader_moves, {1: "ox", 2: "java", 3: "ox"}),
+])

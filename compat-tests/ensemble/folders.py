@@ -1,10 +1,7 @@
-#!/usr/bin/env python3
 """Members that come with the wrong dataDir: an older copy of their own, or that of another ensemble; or with one in which the other kind
 of server has left old files beside a copy.
 
-  folders.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as of scenario.py. Scenarios of Java alone show what the original does.
+Scenarios of Java alone show what the original does.
 """
 
 import glob
@@ -13,13 +10,16 @@ import re
 import shutil
 import signal
 import struct
-import sys
 import time
 
-import scenario
-from reconfig import Dynamic
-from scenario import JAVA3, OX3, Ensemble, check_everything, freeze, wait_for
-from zk import Client, mode, word
+from harness.client import Client, mode, word
+from harness.ensemble import JAVA3, OX3, Ensemble
+from harness.faults import freeze
+from harness.load import check_everything
+from harness.scenarios import scenarios
+from harness.server import wait_for
+
+from .reconfig import Dynamic
 
 
 def epochs_are(folder, epoch):
@@ -271,7 +271,7 @@ def copy_is_cut_off(kinds, has_epoch):
 
 
 JAVA_AMONG_OX, OX_AMONG_JAVA = {1: "java", 2: "ox", 3: "ox"}, {1: "ox", 2: "java", 3: "java"}
-scenario.SCENARIOS = [
+test = scenarios([
     (f"{who}-{name}", run, kinds)
     for name, run in [("older-copy", older_copy), ("strange-later-epoch", lambda kinds: strange_folder(kinds, 9)),
                       ("strange-same-epoch", lambda kinds: strange_folder(kinds, 5))]
@@ -282,7 +282,4 @@ scenario.SCENARIOS = [
     ("java-leaves-a-hole-in-a-log", hole_in_a_log, JAVA_AMONG_OX),
     ("java-finds-a-cut-off-copy", lambda kinds: copy_is_cut_off(kinds, True), OX_AMONG_JAVA),
     ("java-finds-a-copy-without-its-epoch", lambda kinds: copy_is_cut_off(kinds, False), OX_AMONG_JAVA),
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

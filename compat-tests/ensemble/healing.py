@@ -1,19 +1,11 @@
-#!/usr/bin/env python3
-"""Self-healing with real processes: damaged files, lost disks and wrong steps must not cost an acknowledged write.
-
-  healing.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-The arguments and the last line are those of scenario.py.
-"""
+"""Self-healing with real processes: damaged files, lost disks and wrong steps must not cost an acknowledged write."""
 
 from __future__ import annotations
 
 import re
-import shlex
 import shutil
 import signal
 import subprocess
-import sys
 import time
 import urllib.error
 import urllib.request
@@ -22,32 +14,25 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-import scenario
-from scenario import JAVA_LEADS, OX3, Ensemble, check_everything, free_ports, wait_for
-from zk import Client, ZkError, mode
-
-Kinds = dict[int, str]
+from harness import programs
+from harness.client import Client, ZkError, mode
+from harness.ensemble import JAVA_LEADS, OX3, Ensemble, Kinds
+from harness.load import check_everything
+from harness.scenarios import scenarios
+from harness.server import wait_for
+from lib.free_ports import free_ports
 
 
 class Members(Ensemble):
     """An ensemble that remembers its acknowledged writes, and whose files the scenarios change."""
 
-    def __init__(self, kinds: Kinds, extra: Sequence[str]) -> None:
+    def __init__(self, kinds: Kinds, extra: Sequence[str] = ()) -> None:
         super().__init__(kinds, extra=extra)
         self.acknowledged: list[str] = []
         self.admin_ports = dict(zip(kinds, free_ports(len(kinds)), strict=True))
         for id in (id for id, kind in kinds.items() if kind == "ox"):
             admin = f"admin.serverAddress=127.0.0.1\nadmin.serverPort={self.admin_ports[id]}"
             self.config(id).write_text(self.config(id).read_text().replace("admin.enableServer=false", admin))
-
-    def config(self, id: int) -> Path:
-        return Path(self.folder, str(id), "zoo.cfg")
-
-    def files(self, id: int) -> Path:
-        return Path(self.folder, str(id), "data", "version-2")
-
-    def log(self, id: int) -> str:
-        return Path(self.folder, str(id), "log").read_text(errors="replace")
 
     def stop(self, *ids: int) -> None:
         for id in ids or list(self.processes):
@@ -84,25 +69,16 @@ class Members(Ensemble):
         assert not mode(self.client(id)), self.modes()
 
     def recover(self, *ids: int, flags: Sequence[str] = ()) -> None:
-        program = shlex.split(scenario.COMMANDS["ox"])[:-1]
+        program = programs.tool()
         words = [*program, "recover", "--yes", *flags, *(str(self.config(id)) for id in ids)]
         done = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
 
 
 @contextmanager
-def members(kinds: Kinds, *extra: str) -> Iterator[Members]:
-    ensemble = Members(kinds, extra)
-    try:
-        yield ensemble
-    finally:
-        ensemble.end()
-
-
-@contextmanager
 def serving(kinds: Kinds, *extra: str) -> Iterator[Members]:
     """Three members with some data. Member 3 leads."""
-    with members(kinds, *extra) as ensemble:
+    with Members(kinds, extra) as ensemble:
         for id in kinds:
             (ensemble.files(id).parent / "initialize").touch()
         assert ensemble.start_led_by_3() == 3, ensemble.modes()
@@ -303,7 +279,7 @@ def standalone_run(kinds: Kinds) -> str:
 
 def grow_by_restarts(kinds: Kinds) -> str:
     """Members 4 and 5 start with five server lines, and then 3, 2 and 1 restart with them."""
-    with members(kinds) as ensemble:
+    with Members(kinds) as ensemble:
         five = {id: ensemble.config(id).read_text() for id in (1, 2, 3)}
         for id, config in five.items():
             ensemble.config(id).write_text(re.sub(r"(?m)^server\.[45]=.*\n", "", config))
@@ -327,7 +303,7 @@ def grow_by_restarts(kinds: Kinds) -> str:
 
 def lists_in_leaderinfo(kinds: Kinds) -> str:
     """Member 3 leads with a longer server list. Its quorum needs both others, so their LEADERINFO carries both lists."""
-    with members(kinds) as ensemble:
+    with Members(kinds) as ensemble:
         four = {id: ensemble.config(id).read_text() for id in (1, 2, 3)}
         for id, config in four.items():
             ensemble.config(id).write_text(re.sub(r"(?m)^server\.4=.*\n", "", config))
@@ -422,7 +398,7 @@ def scrubbing(kinds: Kinds) -> str:
         return "three damaged logs"
 
 
-scenario.SCENARIOS = [
+test = scenarios([
     ("ox-damaged-log-snapshot-epoch", partial(damaged_follower, count=3), OX3),
     ("ox-damaged-files", damaged_follower, OX3),
     ("java-leads-damaged-files", damaged_follower, JAVA_LEADS),
@@ -446,7 +422,4 @@ scenario.SCENARIOS = [
     ("ox-emptied-start-first", emptied_members_start_first, OX3),
     ("java-in-between", java_in_between, JAVA_LEADS),
     ("ox-scrubbing", scrubbing, OX3),
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

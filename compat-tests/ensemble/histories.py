@@ -1,9 +1,6 @@
-#!/usr/bin/env python3
 """Members with different histories, the operator's choice between them, and directories that change the implementation.
 
-  histories.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-RELEASE_PROGRAM is the program of release 23a6941. The arguments and the last line are those of scenario.py.
+RELEASE_PROGRAM is the program of release 23a6941.
 """
 
 from __future__ import annotations
@@ -12,18 +9,20 @@ import json
 import shlex
 import shutil
 import subprocess
-import sys
 import zlib
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-import scenario
-from deployment import FIVE, OTHERS, THREE, Deployment, Procedure, scenarios
-from healing import flip, newest_log
-from runbooks import LOG_DIR, RECONFIG, remove_by_reconfig, try_standalone
-from scenario import Skip, wait_for
-from zk import Client, mode
+import pytest
+from harness import programs
+from harness.client import Client, mode
+from harness.scenarios import scenarios
+from harness.server import wait_for
+
+from .deployment import FIVE, OTHERS, THREE, Deployment, Procedure, rows
+from .healing import flip, newest_log
+from .runbooks import LOG_DIR, RECONFIG, remove_by_reconfig, try_standalone
 
 RECOVER, REJOIN = "oxkeeper recover --yes ZOO_CFG", "oxkeeper recover --rejoin --yes ZOO_CFG"
 
@@ -94,7 +93,7 @@ def foreign_directory(servers: Deployment) -> None:
 def unreadable_record(servers: Deployment, names: Sequence[str]) -> None:
     """The survivor of two lost disks cannot read its record. It must name the file, and keep its data."""
     if not shutil.which("strace"):
-        raise Skip("strace is not installed")
+        pytest.skip("strace is not installed")
     servers.deploy()
     servers.add(100)
     servers.stop()
@@ -236,7 +235,7 @@ def two_standalone_runs_without_writes(servers: Deployment) -> None:
 
 def set_aside_writes_are_visible(servers: Deployment) -> None:
     def run(*arguments: object) -> str:
-        words = [*shlex.split(scenario.COMMANDS["ox"])[:-1], *map(str, arguments)]
+        words = [*programs.tool(), *map(str, arguments)]
         return subprocess.run(words, capture_output=True, text=True, timeout=60, check=False).stdout
 
     def notices() -> list[bool]:
@@ -323,6 +322,4 @@ for other in "release", "java":
     PROCEDURES[f"back-to-{other}"] = partial(go_back, kind=other)
     PROCEDURES[f"back-to-{other}-during-recovery"] = partial(change_during_recovery, before="ox", after=other)
 
-if __name__ == "__main__":
-    scenario.SCENARIOS = scenarios("ox", PROCEDURES)
-    sys.exit(scenario.main())
+test = scenarios(rows(PROCEDURES, "ox"))

@@ -2,8 +2,10 @@
 
 from pathlib import Path
 
-from scenario import Ensemble, free_ports
-from secure import configure, keys
+from harness.ensemble import Ensemble
+from lib.free_ports import free_ports
+
+from .secure import configure, keys
 
 JAAS = """
 Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_kafka="kafka-secret"; };

@@ -4,17 +4,18 @@ times (default 6). None of them may be disconnected."""
 import json
 import os
 import re
-import shlex
 import signal
 import subprocess
 import time
 from collections import Counter
 from pathlib import Path
 
-from admin import move_leader
-from failover import with_admin_servers
-from scenario import Ensemble, freeze, wait_for
-from zk import mode, word
+from harness import programs
+from harness.admin import move_leader, with_admin_servers
+from harness.client import mode, word
+from harness.ensemble import Ensemble
+from harness.faults import freeze
+from harness.server import wait_for
 
 SURVIVOR = 1
 SESSION_TIMEOUT_MS = 60000
@@ -57,8 +58,9 @@ def leader_changes(kinds: dict[int, str]) -> str:
     try:
         ensemble.start_led_by_3()
         end = Path(ensemble.folder, "end")
-        for name in ("curator", "kazoo"):
-            command = shlex.split(os.environ[f"{name.upper()}_RECIPES"])
+        commands = {"curator": [*programs.installed("curator-load"), "CuratorRecipes"],
+                    "kazoo": [*programs.installed("kazoo"), str(Path(__file__).with_name("kazoo_recipes.py"))]}
+        for name, command in commands.items():
             command += [f"127.0.0.1:{ensemble.client(SURVIVOR)}", str(SESSION_TIMEOUT_MS), str(end)]
             clients[name] = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         for name, client in clients.items():

@@ -1,19 +1,12 @@
-#!/usr/bin/env python3
-"""A request that occupies every member for longer than the leader timeout causes no election.
-
-  long_requests.py OXKEEPER JAVA_SERVER [NAME...]
-
-The arguments and the last line are those of scenario.py.
-"""
+"""A request that occupies every member for longer than the leader timeout causes no election."""
 
 import struct
-import sys
 import time
 from pathlib import Path
 
-import scenario
-from scenario import OX3, Ensemble
-from zk import OPEN_ACL, Client, text
+from harness.client import OPEN_ACL, Client, text
+from harness.ensemble import OX3, Ensemble
+from harness.scenarios import scenarios
 
 EPHEMERALS, BATCH = 300_000, 2_000
 SESSION_MS = 120_000
@@ -53,6 +46,4 @@ def large_session_ends(kinds: dict[int, str]) -> str:
         ensemble.end()
 
 
-if __name__ == "__main__":
-    scenario.SCENARIOS = [("ox-large-session-ends", large_session_ends, OX3)]
-    sys.exit(scenario.main())
+test = scenarios([("ox-large-session-ends", large_session_ends, OX3)])

@@ -1,33 +1,25 @@
-#!/usr/bin/env python3
 """What members of different kinds must do for each other: cut a log, copy everything, keep a session's watches, count
 quotas, reap what is due, and agree on what a quorum is when members have groups and weights, or are two with an oracle.
 
-  mixed.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as of scenario.py. Scenarios of Java alone show that the steps and answers are the original's.
+Scenarios of Java alone show that the steps and answers are the original's.
 """
 
-import os
 import signal
 import socket
 import struct
-import sys
 import time
 
-import scenario
-from scenario import IDLE_MS, JAVA3, JAVA_LEADS, OX3, OX_LEADS, Load, check_everything, free_ports
-from sessions import error_of
-from zk import NODE_EXISTS, OPEN_ACL, Client, ZkError, text, word
+from harness.client import NODE_EXISTS, OPEN_ACL, Client, ZkError, text, word
+from harness.ensemble import IDLE_MS, JAVA3, JAVA_LEADS, OX3, OX_LEADS, Ensemble
+from harness.load import Load, check_everything
+from harness.scenarios import scenarios
+from lib.free_ports import free_ports
+
+from .sessions import error_of
 
 CREATE, GET_DATA, SET_DATA, SYNC, CREATE_CONTAINER, CREATE_TTL, SET_WATCHES2, ADD_WATCH = 1, 4, 5, 9, 19, 21, 105, 106
 CREATED, DATA_CHANGED, CHILDREN_CHANGED = 1, 3, 4
 QUOTA_EXCEEDED = -125
-
-
-def begin(client, op, body, xid):
-    """A request without waiting for its answer."""
-    body = struct.pack(">ii", xid, op) + body
-    client.socket.sendall(struct.pack(">i", len(body)) + body)
 
 
 def taken_back(kinds, after):
@@ -36,7 +28,7 @@ def taken_back(kinds, after):
     of another epoch."""
     for _ in range(4):
         # The expiry of the session would be a write of the others.
-        ensemble = scenario.Ensemble(kinds, extra=[f"maxSessionTimeout={IDLE_MS}"])
+        ensemble = Ensemble(kinds, extra=[f"maxSessionTimeout={IDLE_MS}"])
         try:
             ensemble.start_led_by_3()
             client = Client(ensemble.client(3), timeout_ms=IDLE_MS)
@@ -47,7 +39,7 @@ def taken_back(kinds, after):
                 ensemble.kill(id)
             try:
                 for number in range(20):
-                    begin(client, CREATE, text(f"/cut-{number}") + text(b"y") + OPEN_ACL + struct.pack(">i", 0), 1000 + number)
+                    client.send(CREATE, text(f"/cut-{number}") + text(b"y") + OPEN_ACL + struct.pack(">i", 0), 1000 + number)
             except OSError:
                 pass  # it has seen that it is alone, and hung up; what it took before is in its log
             time.sleep(0.15)
@@ -81,7 +73,7 @@ def gauge(ensemble, id, name):
 
 def everything_is_copied(kinds):
     """A member was away for more than the leader keeps, and the leader may not use its log files."""
-    ensemble = scenario.Ensemble(kinds, extra=["snapshotSizeFactor=-1"])
+    ensemble = Ensemble(kinds, extra=["snapshotSizeFactor=-1"])
     try:
         ensemble.start_led_by_3()
         Client(ensemble.client(3)).create("/first")
@@ -115,7 +107,7 @@ def paths(*all):
 
 def watches_move(kinds):
     """A session moves to another member, in turn to each: its ephemeral stays, what it missed is told, its watches go on."""
-    ensemble = scenario.Ensemble(kinds)
+    ensemble = Ensemble(kinds)
     try:
         ensemble.start_led_by_3()
         ids = list(kinds)
@@ -168,9 +160,8 @@ def watches_move(kinds):
 
 def quotas_and_reaping(kinds):
     """Quotas are counted and refused, TTL nodes and containers reaped, whoever leads and whoever is asked."""
-    flags = os.environ.get("JVMFLAGS")
-    os.environ["JVMFLAGS"] = "-Dznode.container.checkIntervalMs=300"
-    ensemble = scenario.Ensemble(kinds, extra=["extendedTypesEnabled=true", "enforceQuota=true"])
+    ensemble = Ensemble(kinds, extra=["extendedTypesEnabled=true", "enforceQuota=true"])
+    ensemble.environment["JVMFLAGS"] = "-Dznode.container.checkIntervalMs=300"
     try:
         ensemble.start_led_by_3()
         clients = {id: Client(ensemble.client(id), timeout_ms=20000) for id in kinds}
@@ -209,9 +200,6 @@ def quotas_and_reaping(kinds):
         ensemble.trees()
         return f"{ensemble.kinds[ensemble.leader()]} led"
     finally:
-        os.environ.pop("JVMFLAGS")
-        if flags is not None:
-            os.environ["JVMFLAGS"] = flags
         ensemble.end()
 
 
@@ -219,7 +207,7 @@ def groups_and_weights(kinds):
     """Five members in three groups, the third member without weight. Two whole groups are a quorum with three members alive
     and one group is none with as many; who weighs nothing never leads."""
     lines = ["group.1=1:2:3", "group.2=4", "group.3=5"] + [f"weight.{id}={0 if id == 3 else 1}" for id in kinds]
-    ensemble = scenario.Ensemble(kinds, extra=lines)
+    ensemble = Ensemble(kinds, extra=lines)
     try:
         ensemble.start()
         leaders = [ensemble.leader()]
@@ -269,7 +257,7 @@ def written_alone(ensemble, id, path, seconds):
 def two_with_an_oracle(kinds):
     """Of two members one dies, and comes back. The other one goes on alone when its oracle says 1, and never when it says 0,
     whether it led or followed."""
-    ensemble = scenario.Ensemble(kinds)
+    ensemble = Ensemble(kinds)
 
     def oracles_say(*words):
         for id, word_ in zip(kinds, words):
@@ -300,7 +288,7 @@ def two_with_an_oracle(kinds):
         ensemble.end()
 
 
-class Observed(scenario.Ensemble):
+class Observed(Ensemble):
     """Three voters with an address each, since all of them serve observers on one port number, and a fourth member that
     observes."""
 
@@ -436,7 +424,7 @@ def observer_master(kinds):
 def syncs_between_writes(kinds):
     """Requests of a client that does not wait, through a follower: many are committed at once, and the answers to syncs come
     from the leader by themselves. They keep the order of the requests, and each read shows the write in front of it."""
-    ensemble = scenario.Ensemble(kinds)
+    ensemble = Ensemble(kinds)
     try:
         ensemble.start_led_by_3()
         count = 0
@@ -452,7 +440,7 @@ def syncs_between_writes(kinds):
                 for at, (what, value) in enumerate(asked):
                     path = text(f"/of-{id}")
                     body = {"write": path + text(value or b"") + struct.pack(">i", -1), "sync": path, "read": path + b"\0"}[what]
-                    begin(client, {"write": SET_DATA, "sync": SYNC, "read": GET_DATA}[what], body, 1000 + at)
+                    client.send({"write": SET_DATA, "sync": SYNC, "read": GET_DATA}[what], body, 1000 + at)
                 for at, (what, value) in enumerate(asked):
                     answer = client.frame()
                     xid, _, error = struct.unpack_from(">iqi", answer)
@@ -468,7 +456,7 @@ def syncs_between_writes(kinds):
 def unfit_requests(kinds):
     """What a client may say to a follower, and no leader of the original survives: a request that cannot be read is given the number of a
     transaction and is none, so that nothing is committed any more; a lifetime for a node that has none ends every server."""
-    ensemble = scenario.Ensemble(kinds)
+    ensemble = Ensemble(kinds)
     try:
         ensemble.start_led_by_3()
         client = Client(ensemble.client(1), timeout_ms=20000)
@@ -489,7 +477,7 @@ def unfit_requests(kinds):
 
 
 FIVE_MIXED, FIVE_JAVA = {1: "ox", 2: "java", 3: "ox", 4: "java", 5: "ox"}, {id: "java" for id in range(1, 6)}
-scenario.SCENARIOS = [
+test = scenarios([
     (f"{who}-{name}", run, kinds)
     for name, run in [
         ("log-is-cut", lambda kinds: taken_back(kinds, 0)), ("leader-is-overruled", lambda kinds: taken_back(kinds, 3)), ("everything-is-copied", everything_is_copied), ("watches-move", watches_move),
@@ -516,7 +504,4 @@ scenario.SCENARIOS = [
 ] + [
     (f"{who}-two-with-an-oracle", two_with_an_oracle, dict(enumerate(kinds, 1)))
     for who, kinds in [("ox", ["ox", "ox"]), ("java-first", ["java", "ox"]), ("ox-first", ["ox", "java"]), ("java", ["java", "java"])]
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

@@ -1,36 +1,22 @@
-#!/usr/bin/env python3
-"""Members behind proxies, with stale names or outdated server lists, and what their logs say about each other.
-
-  peers.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as of scenario.py.
-"""
+"""Members behind proxies, with stale names or outdated server lists, and what their logs say about each other."""
 
 import contextlib
 import socket
 import struct
-import sys
 import threading
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
-import scenario
-from addresses import Named
-from reconfig import Dynamic
-from scenario import OX3, Ensemble, free_ports, wait_for
-from zk import Client, mode, text
+from harness.client import Client, mode, text
+from harness.ensemble import OX3, Ensemble, Kinds
+from harness.scenarios import scenarios
+from harness.server import wait_for
+from lib.free_ports import free_ports
 
-Kinds = dict[int, str]
+from .addresses import Named
+from .reconfig import Dynamic
+
 FOLLOWERINFO, ACKEPOCH, REQUEST = 11, 18, 1
-
-
-@contextlib.contextmanager
-def running(ensemble: Ensemble) -> Iterator[Ensemble]:
-    try:
-        yield ensemble
-    finally:
-        ensemble.end()
 
 
 def wait_for_line(ensemble: Ensemble, member: int, *words: str) -> None:
@@ -74,7 +60,7 @@ class Proxy:
 
 def behind_proxies(kinds: Kinds) -> str:
     """Every quorum and election port is behind a proxy. initLimit is an hour, so waiting it out fails the scenario."""
-    with running(Ensemble(kinds, extra=["tickTime=2000", "initLimit=1800"])) as ensemble:
+    with Ensemble(kinds, extra=["tickTime=2000", "initLimit=1800"]) as ensemble:
         for target, (_, quorum, election) in ensemble.ports.items():
             proxied = f":{Proxy(quorum, 1).port}:{Proxy(election, 2).port}:"
             for member in set(kinds) - {target}:
@@ -87,7 +73,7 @@ def behind_proxies(kinds: Kinds) -> str:
 
 
 def log_names_peers(kinds: Kinds) -> str:
-    with running(Ensemble(kinds)) as ensemble:
+    with Ensemble(kinds) as ensemble:
         ensemble.start(3)
         wait_for_line(ensemble, 3, "WARN", "cannot connect", f"127.0.0.1:{ensemble.ports[1][2]}", "refused")
         wait_for_line(ensemble, 3, "WARN", "no quorum", "server.1 is unreachable, server.2 is unreachable")
@@ -103,7 +89,7 @@ def log_names_peers(kinds: Kinds) -> str:
 
 def own_name_is_stale(kinds: Kinds) -> str:
     """Member 1 first finds its name at an address of another host, member 2 at a wrong one of this host."""
-    with running(Named(kinds, extra=["electionPortBindRetry=1"])) as ensemble:
+    with Named(kinds, extra=["electionPortBindRetry=1"]) as ensemble:
         right = dict(ensemble.at)
         replace_in_config(ensemble, 3, "preAllocSize", "clientPortAddress=member-3.test\npreAllocSize")
         for member, stale in (1, "192.0.2.9"), (2, "127.0.0.99"), (3, "192.0.2.9"):
@@ -124,7 +110,7 @@ def own_name_is_stale(kinds: Kinds) -> str:
 
 def server_list_is_outdated(kinds: Kinds) -> str:
     """Member 1 is restarted with the zoo.cfg that it had before the ensemble grew."""
-    with running(Dynamic(kinds, ["standaloneEnabled=false"])) as ensemble:
+    with Dynamic(kinds, ["standaloneEnabled=false"]) as ensemble:
         ensemble.write(1, [ensemble.line(1)])
         ensemble.write(2, [ensemble.line(1), ensemble.line(2)])
         ensemble.start(1)
@@ -158,7 +144,7 @@ def unlisted_id_sends_too_much(kinds: Kinds) -> str:
     def packet(kind: int, data: bytes) -> bytes:
         return struct.pack(">iq", kind, 0) + text(data) + struct.pack(">i", -1)
 
-    with running(Ensemble(kinds)) as ensemble:
+    with Ensemble(kinds) as ensemble:
         ensemble.start()
         leader = ensemble.leader()
         with socket.create_connection(("127.0.0.1", ensemble.ports[leader][1])) as link:
@@ -171,14 +157,11 @@ def unlisted_id_sends_too_much(kinds: Kinds) -> str:
         return "it is disconnected, and a member still forwards 1 MB"
 
 
-scenario.SCENARIOS = [
+test = scenarios([
     ("ox-behind-proxies", behind_proxies, OX3),
     ("java-follows-behind-proxies", behind_proxies, {1: "java", 2: "ox", 3: "ox"}),
     ("ox-log-names-peers", log_names_peers, OX3),
     ("ox-own-name-is-stale", own_name_is_stale, OX3),
     ("ox-server-list-is-outdated", server_list_is_outdated, {1: "ox", 2: "ox"}),
     ("ox-unlisted-id-sends-too-much", unlisted_id_sends_too_much, OX3),
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

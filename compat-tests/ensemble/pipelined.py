@@ -1,24 +1,19 @@
-#!/usr/bin/env python3
-"""Reconfiguration and a leader crash under pipelined writes, the load at which reactors read the quorum links.
-
-  pipelined.py OXKEEPER JAVA_SERVER [NAME...]
-
-The arguments and the last line are those of scenario.py.
-"""
+"""Reconfiguration and a leader crash under pipelined writes, the load at which reactors read the quorum links."""
 
 import struct
-import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from functools import partial
 
-import scenario
-from failover import VERSION_OFFSET
-from reconfig import Dynamic
-from scenario import OX3, REPLY_SECONDS, wait_for
-from zk import Client, text
+from harness.client import Client, text
+from harness.ensemble import OX3, REPLY_SECONDS
+from harness.scenarios import scenarios
+from harness.server import wait_for
+
+from .failover import VERSION_OFFSET
+from .reconfig import Dynamic
 
 SET_DATA = 5
 DEPTH = 64
@@ -112,9 +107,7 @@ def members_change(reactor_threads: int, kinds: dict[int, str]) -> str:
         ensemble.end()
 
 
-if __name__ == "__main__":
-    scenario.SCENARIOS = [
-        ("ox-pipelined-one-reactor", partial(members_change, 1), OX3),
-        ("ox-pipelined-three-reactors", partial(members_change, 3), OX3),
-    ]
-    sys.exit(scenario.main())
+test = scenarios([
+    ("ox-pipelined-one-reactor", partial(members_change, 1), OX3),
+    ("ox-pipelined-three-reactors", partial(members_change, 3), OX3),
+])

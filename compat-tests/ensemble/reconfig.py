@@ -1,30 +1,23 @@
-#!/usr/bin/env python3
-"""Ensembles whose members change while they run, of Oxkeepers or mixed with Apache's server.
-
-  reconfig.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as of scenario.py.
-"""
+"""Ensembles whose members change while they run, of Oxkeepers or mixed with Apache's server."""
 
 import os
 import signal
 import socket
 import struct
-import sys
 import time
 
-import scenario
-from scenario import IDLE_MS, REPLY_SECONDS, Load, check_everything, free_ports
-from zk import Client, ZkError, mode, text
+from harness.client import Client, ZkError, mode, text
+from harness.ensemble import IDLE_MS, REPLY_SECONDS, SETTINGS, Ensemble
+from harness.faults import freeze
+from harness.load import Load, check_everything
+from harness.scenarios import scenarios
+from harness.server import wait_for
+from lib.free_ports import free_ports
 
 NO_QUORUM, IN_PROGRESS, BAD_VERSION = -13, -14, -103
 
 
-def ustring(value):
-    return struct.pack(">i", -1) if value is None else text(value)
-
-
-class Dynamic(scenario.Ensemble):
+class Dynamic(Ensemble):
     """Each member starts with the list of members it is told."""
 
     def __init__(self, kinds, extra=()):
@@ -36,12 +29,8 @@ class Dynamic(scenario.Ensemble):
         return f"server.{id}=127.0.0.1:{quorum}:{election}:{role};127.0.0.1:{client}"
 
     def write(self, id, listed, extra=()):
-        home = f"{self.folder}/{id}"
-        lines = [f"dataDir={home}/data", "tickTime=500", "initLimit=20", "syncLimit=6", "admin.enableServer=false",
-                 "4lw.commands.whitelist=*", "preAllocSize=64", "reconfigEnabled=true", "skipACL=yes", "# a remark",
-                 *self.extra, *extra, *listed]
-        with open(f"{home}/zoo.cfg", "w") as file:
-            file.write("\n".join(lines) + "\n")
+        self.members[id].configure({**SETTINGS, "clientPort": None}, "reconfigEnabled=true", "skipACL=yes", "# a remark",
+                                   *self.extra, *extra, *listed)
 
     def wait(self, id, *roles, patience=40):
         end = time.time() + patience
@@ -70,7 +59,7 @@ class Dynamic(scenario.Ensemble):
         while True:
             try:
                 client = Client(self.client(through), wait=10)
-                answer = client.call(16, ustring(joining) + ustring(leaving) + ustring(members) + struct.pack(">q", version))
+                answer = client.call(16, text(joining) + text(leaving) + text(members) + struct.pack(">q", version))
                 length = struct.unpack_from(">i", answer)[0]
                 return answer[4:4 + length].decode()
             except ZkError as error:
@@ -117,7 +106,7 @@ class Dynamic(scenario.Ensemble):
 def refused(ensemble, through, joining, error):
     """It is not even proposed."""
     try:
-        Client(ensemble.client(through)).call(16, ustring(joining) + ustring(None) + ustring(None) + struct.pack(">q", -1))
+        Client(ensemble.client(through)).call(16, text(joining) + text(None) + text(None) + struct.pack(">q", -1))
     except ZkError as refusal:
         assert refusal.code == error, f"{joining}: {refusal}"
         return
@@ -219,7 +208,7 @@ def ports_change(kinds):
             kept[id] = Client(ensemble.client(id), timeout_ms=20000)
             ports = free_ports(3)
             ensemble.reconfig(leader, joining=ensemble.line(id, ports=ports))
-            ensemble.ports[id] = ports
+            ensemble.ports[id][:] = ports
             leader = ensemble.wait_for_roles(list(kinds))
             ensemble.agree(*kinds)
         nodes = check_everything(ensemble, load.finish())
@@ -274,9 +263,8 @@ def killed_between(kinds):
             one = next(id for id in kinds if id != leader)
             client = Client(ensemble.client(leader))
             role = "observer" if round % 2 == 0 else "participant"
-            body = ustring(ensemble.line(one, role)) + ustring(None) + ustring(None) + struct.pack(">q", -1)
-            frame = struct.pack(">ii", 7, 16) + body
-            client.socket.sendall(struct.pack(">i", len(frame)) + frame)
+            body = text(ensemble.line(one, role)) + text(None) + text(None) + struct.pack(">q", -1)
+            client.send(16, body)
             time.sleep(0.004 * round)
             ensemble.kill(leader)
             time.sleep(0.5)
@@ -314,13 +302,12 @@ def joins_while_proposed(kinds):
         ensemble.kill(back)
         stopped_process = ensemble.processes[stopped]
         client = Client(ensemble.client(leader), IDLE_MS, wait=40)
-        scenario.freeze(stopped_process)
+        freeze(stopped_process)
         try:
-            body = ustring(None) + ustring(None) + \
-                ustring(",".join(ensemble.line(id, "participant" if id in (leader, stopped) else "observer") for id in kinds)) + \
+            body = text(None) + text(None) + \
+                text(",".join(ensemble.line(id, "participant" if id in (leader, stopped) else "observer") for id in kinds)) + \
                 struct.pack(">q", -1)
-            frame = struct.pack(">ii", 7, 16) + body
-            client.socket.sendall(struct.pack(">i", len(frame)) + frame)
+            client.send(16, body)
             time.sleep(0.5)
             ensemble.start(back)
             ensemble.wait(back, "follower")
@@ -352,18 +339,17 @@ def stops_while_proposed(kinds, heard=True):
         before = ensemble.agree(1, 2)
         other = 3 - leader
         client = Client(ensemble.client(leader), wait=40)
-        scenario.freeze(ensemble.processes[other])
-        frame = struct.pack(">ii", 7, 16) + ustring(ensemble.line(3)) + ustring(None) + ustring(None) + struct.pack(">q", -1)
-        client.socket.sendall(struct.pack(">i", len(frame)) + frame)
+        freeze(ensemble.processes[other])
+        client.send(16, text(ensemble.line(3)) + text(None) + text(None) + struct.pack(">q", -1))
 
         def has_heard(id):
             return os.path.exists(f"{ensemble.folder}/{id}/zoo.cfg.dynamic.next")
-        scenario.wait_for(lambda: has_heard(leader) and has_heard(3))
+        wait_for(lambda: has_heard(leader) and has_heard(3))
         time.sleep(0.5)
         if heard:
-            scenario.freeze(ensemble.processes[leader])
+            freeze(ensemble.processes[leader])
             ensemble.processes[other].send_signal(signal.SIGCONT)
-            scenario.wait_for(lambda: has_heard(other))
+            wait_for(lambda: has_heard(other))
             time.sleep(0.5)
         # Member 3 runs on: one of Java's does not start again with the list that its leader gave it, for it is not on it.
         for id in (1, 2):
@@ -394,12 +380,11 @@ def misses_the_hand_over(kinds):
         for id in kinds:
             ensemble.write(id, [ensemble.line(n) for n in kinds])
         client = Client(ensemble.client(ensemble.start_led_by_3()), wait=40)
-        scenario.freeze(ensemble.processes[2])
-        frame = struct.pack(">ii", 7, 16) + ustring(ensemble.line(3, "observer")) + ustring(None) * 2 + struct.pack(">q", -1)
-        client.socket.sendall(struct.pack(">i", len(frame)) + frame)
-        scenario.wait_for(lambda: ensemble.has_logged(1, ":observer"))
+        freeze(ensemble.processes[2])
+        client.send(16, text(ensemble.line(3, "observer")) + text(None) * 2 + struct.pack(">q", -1))
+        wait_for(lambda: ensemble.has_logged(1, ":observer"))
         time.sleep(0.5)
-        scenario.freeze(ensemble.processes[1])
+        freeze(ensemble.processes[1])
         ensemble.processes[2].send_signal(signal.SIGCONT)
         time.sleep(0.5)
         ensemble.kill(1)
@@ -419,7 +404,7 @@ OX_FIRST = {1: "ox", 2: "java", 3: "java", 4: "ox", 5: "java"}
 def hears_a_modest_vote(kinds):
     """What Oxkeeper says first when it votes by a proposed configuration alone: for member 1, with the log that nobody has. A member that
     looks for a leader comes along into that round, and answers with its own candidate and not with that."""
-    ensemble = scenario.Ensemble(kinds)
+    ensemble = Ensemble(kinds)
     try:
         ensemble.start(1)
         end = time.time() + 60
@@ -457,7 +442,7 @@ def iter_exactly(link, count):
         yield data
 
 
-scenario.SCENARIOS = [
+test = scenarios([
     ("java-hears-a-modest-vote", hears_a_modest_vote, {1: "java", 2: "java", 3: "java"}),
     ("ox-hears-a-modest-vote", hears_a_modest_vote, OX3),
     ("ox-1-3-5-3", one_three_five_three, OX5),
@@ -486,7 +471,4 @@ scenario.SCENARIOS = [
     # With servers of the line before, 3.8.
     ("java38-leads-roles-change", roles_change, {1: "ox", 2: "ox", 3: "java38"}),
     ("ox-leads-java38-roles-change", roles_change, {1: "java38", 2: "java38", 3: "ox"}),
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

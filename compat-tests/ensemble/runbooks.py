@@ -1,17 +1,13 @@
-#!/usr/bin/env python3
 """Procedures with which operators of Apache ZooKeeper restore, reset, clone, move and resize their servers.
 
-  runbooks.py OXKEEPER [JAVA_SERVER] [NAME...]
-
 Each runs as ox-NAME and as java-NAME. Where Oxkeeper stops, the command from the table in docs/disaster-recovery.md must
-end the stop. The arguments and the last line are those of scenario.py.
+end the stop.
 """
 
 from __future__ import annotations
 
 import shutil
 import struct
-import sys
 import tarfile
 import time
 import urllib.error
@@ -20,24 +16,18 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
-import scenario
-from deployment import (
-    DATA,
-    FIVE,
-    OTHERS,
-    THREE,
-    Deployment,
-    Procedure,
-    scenarios,
-    transfer,
-)
-from healing import flip_snapshots, newest_log
-from scenario import Load, check_everything, free_ports, wait_for
-from zk import Client, mode, text, word
+from harness.client import Client, mode, text, word
+from harness.load import Load, check_everything
+from harness.scenarios import scenarios
+from harness.server import wait_for
+from lib.free_ports import free_ports
+
+from .deployment import DATA, FIVE, OTHERS, THREE, Deployment, Procedure, rows, transfer
+from .healing import flip_snapshots, newest_log
 
 LOG_DIR = "dataLogDir={home}/logs"
 RECONFIG = ("reconfigEnabled=true", "skipACL=yes")
-FUZZY = Path(__file__).resolve().parents[2] / "src/disk/testdata/golden/fuzzy.tar.gz"
+FUZZY = Path(__file__).resolve().parents[2] / "compat-tests/golden/fuzzy.tar.gz"
 # The beginnings of the rows in the manual.
 TOO_FEW, DROPPED = "Start only a majority", "Drop or replace a majority"
 
@@ -587,6 +577,4 @@ PROCEDURES: dict[str, Procedure] = {
     "replace-with-empty-directories": partial(roll, before=THREE, after=[1, 2, 4], is_dead=True, wipes=True),
 }
 
-if __name__ == "__main__":
-    scenario.SCENARIOS = scenarios("ox", PROCEDURES) + scenarios("java", PROCEDURES)
-    sys.exit(scenario.main())
+test = scenarios(rows(PROCEDURES, "ox", "java"))

@@ -1,206 +1,19 @@
-#!/usr/bin/env python3
-"""Ensembles of three on loopback, of Oxkeepers or mixed with Apache's server: who leads, who dies, and what must be left.
+"""Ensembles of three on loopback, of Oxkeepers or mixed with Apache's server: who leads, who dies, and what must be left."""
 
-  scenario.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-OXKEEPER and JAVA_SERVER are commands that take a zoo.cfg. Without JAVA_SERVER ("-") the mixed scenarios are skipped aloud.
-The last line is 'N passed, N failed, N skipped'.
-"""
-
-import glob
-import os
 import re
-import shlex
-import shutil
 import signal
 import subprocess
-import sys
-import tempfile
 import threading
 import time
-import traceback
 
-from zk import NO_NODE, Client, ZkError, mode, word
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from free_ports import free_ports  # noqa: E402
-
-# The timeout of a session that sends no pings while members restart. It needs a maxSessionTimeout that allows it.
-IDLE_MS = 600000
-# How long a check waits for a reply whose speed it does not test.
-REPLY_SECONDS = 30
-
-
-def wait_for(condition, patience=40, pause=0.02):
-    end = time.time() + patience
-    while not condition():
-        assert time.time() < end, "it has not come to that"
-        time.sleep(pause)
-
-
-class Skip(Exception):
-    """The scenario cannot run here, and says why."""
-
-
-class Ensemble:
-    """`hosts` are the addresses that each member has, or a dict that says them for every one."""
-
-    def __init__(self, kinds, hosts=("127.0.0.1",), extra=()):
-        hosts = hosts if isinstance(hosts, dict) else dict.fromkeys(kinds, hosts)
-        several = max(map(len, hosts.values())) > 1
-        self.kinds, self.folder = dict(kinds), tempfile.mkdtemp(prefix="ensemble-")
-        self.processes = {}
-        # The original reads this key in zoo.cfg too late.
-        self.environment = {"SERVER_JVMFLAGS": "-Dzookeeper.multiAddress.enabled=true"} if several else {}
-        ports = free_ports(3 * len(self.kinds))
-        self.ports = {id: ports[3 * at:3 * at + 3] for at, id in enumerate(self.kinds)}
-        for id in self.kinds:
-            home = f"{self.folder}/{id}"
-            os.makedirs(f"{home}/data")
-            with open(f"{home}/data/myid", "w") as file:
-                file.write(f"{id}\n")
-            lines = [f"dataDir={home}/data", "tickTime=500", "initLimit=20", "syncLimit=6", "admin.enableServer=false",
-                     f"clientPort={self.ports[id][0]}", "4lw.commands.whitelist=*", "preAllocSize=64"]
-            lines += [f"server.{n}=" + "|".join(f"{host}:{p[1]}:{p[2]}" for host in hosts[n]) + ":participant"
-                      for n, p in self.ports.items()]
-            if several:
-                lines.append("multiAddress.enabled=true")
-            lines += extra
-            with open(f"{home}/zoo.cfg", "w") as file:
-                file.write("\n".join(lines) + "\n")
-
-    def client(self, id):
-        return self.ports[id][0]
-
-    def command(self, id):
-        return shlex.split(COMMANDS[self.kinds[id]]) + [f"{self.folder}/{id}/zoo.cfg"]
-
-    def start(self, *ids):
-        for id in ids or self.kinds:
-            home = f"{self.folder}/{id}"
-            log = open(f"{home}/log", "a")
-            self.processes[id] = subprocess.Popen(self.command(id), stdout=log, stderr=log, cwd=home,
-                                                  env={**os.environ, **self.environment})
-
-    def start_led_by_3(self, patience=40):
-        """With empty folders, the larger of the two that come first leads. Of three at once, Oxkeepers are there before a JVM is."""
-        self.start(3, 2)
-        assert self.leader(patience) == 3, self.modes()
-        self.start(1)
-        return self.leader(patience)
-
-    def has_logged(self, id, path):
-        files = glob.glob(f"{self.folder}/{id}/data/version-2/log.*")
-        return any(path.encode() in open(file, "rb").read() for file in files)
-
-    def kill(self, id, how=signal.SIGKILL):
-        process = self.processes.pop(id)
-        process.send_signal(how)
-        process.wait(30)
-
-    def modes(self):
-        return {id: mode(self.client(id)) for id in self.processes}
-
-    def leader(self, patience=40):
-        """Waits until everybody that runs serves and one leads."""
-        end = time.time() + patience
-        while time.time() < end:
-            modes = self.modes()
-            if sorted(modes.values()) == ["follower"] * (len(modes) - 1) + ["leader"]:
-                return next(id for id, role in modes.items() if role == "leader")
-            for id, process in self.processes.items():
-                assert process.poll() is None, f"member {id} has ended with {process.returncode}: {self.tail(id)}"
-            time.sleep(0.1)
-        raise AssertionError(f"no leader: {self.modes()}\n" + "\n".join(self.tail(id) for id in self.kinds))
-
-    def tail(self, id):
-        with open(f"{self.folder}/{id}/log", errors="replace") as file:
-            return f"--- member {id} ({self.kinds[id]})\n" + "".join(file.readlines()[-25:])
-
-    def trees(self):
-        """Everybody's tree as text; waits until they are equal, for members follow one after the other."""
-        for _ in range(100):
-            try:
-                found = {id: self.tree(id) for id in self.processes}
-            except ZkError as error:
-                # A session that ended takes its nodes with it, while they are being read here.
-                if error.code != NO_NODE:
-                    raise
-                found = {}
-            if len(set(found.values())) == 1:
-                self.check_digests()
-                return next(iter(found.values()))
-            time.sleep(0.1)
-        raise AssertionError(f"the trees differ: {found}")
-
-    def check_digests(self):
-        """Members compare the digest of their tree with what the leader's transactions say. One of Java that was killed behind a
-        copy made under load accuses itself when it starts again, so of all the last digest that they have in common must agree."""
-        kept = {}
-        for id in self.processes:
-            lines = [line for line in word(self.client(id), "mntr", REPLY_SECONDS).splitlines() if "digest_mismatches" in line]
-            assert lines == ["zk_digest_mismatches_count\t0"] or self.kinds[id] != "ox", f"member {id}: {lines}"
-            kept[id] = dict(re.findall(r"^([0-9a-f]+): (-?\d+)$", word(self.client(id), "hash", REPLY_SECONDS), re.M))
-        common = set.intersection(*(set(digests) for digests in kept.values()))
-        last = max(common, key=lambda zxid: int(zxid, 16), default=None)
-        assert len({digests.get(last) for digests in kept.values()}) == 1, f"digests at {last}: {kept}"
-
-    def tree(self, id):
-        client, out = Client(self.client(id), wait=REPLY_SECONDS), []
-        client.sync()
-
-        def visit(paths):
-            for path, (stat, data, children) in zip(paths, client.describe(paths)):
-                out.append(f"{path} {data!r} {stat.hex()}")
-                visit([f"{path}/{name}" for name in children])
-        visit(["/" + name for name in client.children("/") if name != "zookeeper"])
-        client.end()
-        return "\n".join(out)
-
-    def end(self):
-        for id in list(self.processes):
-            self.kill(id)
-        if not os.environ.get("ENSEMBLE_KEEP"):
-            shutil.rmtree(self.folder, ignore_errors=True)
-
-
-class Load(threading.Thread):
-    """Writes through any member and remembers what was acknowledged."""
-
-    def __init__(self, ensemble, name):
-        super().__init__(daemon=True)
-        self.ensemble, self.name_, self.acknowledged, self.stopping = ensemble, name, [], False
-
-    def run(self):
-        at, number, client = 0, 0, None
-        while not self.stopping:
-            try:
-                if client is None:
-                    ids = list(self.ensemble.processes)
-                    at += 1
-                    client = Client(self.ensemble.client(ids[at % len(ids)]), wait=3)
-                path = f"/{self.name_}-{number}"
-                number += 1
-                client.create(path, b"x" * (number % 300))
-                self.acknowledged.append(path)
-            except ZkError:
-                client = None
-            except (OSError, ValueError, ZeroDivisionError):
-                client = None
-                time.sleep(0.05)
-
-    def finish(self):
-        self.stopping = True
-        self.join(20)
-        return self.acknowledged
-
-
-def check_everything(ensemble, acknowledged):
-    tree = ensemble.trees()
-    there = {line.split(" ", 1)[0] for line in tree.splitlines()}
-    lost = [path for path in acknowledged if path not in there]
-    assert not lost, f"{len(lost)} of {len(acknowledged)} acknowledged writes are lost, such as {lost[:3]}"
-    return len(there)
+from harness import programs
+from harness.client import Client, ZkError, word
+from harness.ensemble import IDLE_MS, JAVA3, JAVA_LEADS, OX3, OX_LEADS, Ensemble
+from harness.faults import freeze
+from harness.load import Load, check_everything
+from harness.scenarios import scenarios
+from harness.server import wait_for
+from lib.free_ports import free_ports
 
 
 def through_every_member(ensemble):
@@ -310,18 +123,6 @@ def leader_dies(kinds, times=3):
         return f"{len(acknowledged)} acknowledged, {nodes} nodes, led again after {max(waits):.1f} s at most"
     finally:
         ensemble.end()
-
-
-def freeze(process):
-    """SIGSTOP; returns when none of its threads runs any more, which takes a moment on a busy machine."""
-    process.send_signal(signal.SIGSTOP)
-    tasks = f"/proc/{process.pid}/task"
-
-    def runs(task):
-        with open(f"{tasks}/{task}/stat") as file:
-            return file.read().rsplit(")", 1)[1].split()[0] != "T"
-    while any(runs(task) for task in os.listdir(tasks)):
-        time.sleep(0.005)
 
 
 def leader_stops(kinds):
@@ -472,7 +273,7 @@ def folder_is_held(kinds):
         home = f"{ensemble.folder}/1"
         with open(f"{home}/zoo.cfg") as file, open(f"{home}/other.cfg", "w") as other:
             other.write(re.sub("clientPort=.*", f"clientPort={free_ports(1)[0]}", file.read()))
-        second = subprocess.run(shlex.split(COMMANDS["ox"]) + [f"{home}/other.cfg"], cwd=home, capture_output=True, text=True, timeout=30)
+        second = subprocess.run([*programs.under_test().command, f"{home}/other.cfg"], capture_output=True, text=True, timeout=30)
         assert second.returncode == 2 and "runs Apache's server" in second.stderr, f"{second.returncode}: {second.stderr}"
         ensemble.kill(1)
         ensemble.kinds[1] = "ox"
@@ -503,12 +304,8 @@ def several_addresses(kinds):
         ensemble.end()
 
 
-OX3 = {1: "ox", 2: "ox", 3: "ox"}
-JAVA_LEADS = {1: "ox", 2: "ox", 3: "java"}
-OX_LEADS = {1: "java", 2: "java", 3: "ox"}
 OX_SMALLEST = {1: "ox", 2: "java", 3: "java"}
-JAVA3 = {1: "java", 2: "java", 3: "java"}
-SCENARIOS = [
+test = scenarios([
     ("ox-members", members_and_sessions, OX3),
     ("ox-leader-dies", leader_dies, OX3),
     ("ox-leader-stops", leader_stops, OX3),
@@ -544,47 +341,4 @@ SCENARIOS = [
     ("ox-leads-java310", members_and_sessions, {1: "java310", 2: "ox", 3: "ox"}),
     ("mixed-leader-dies-java310", leader_dies, {1: "java310", 2: "ox", 3: "java310"}),
     ("rolling-migration-java310", rolling_migration, {1: "java310", 2: "java310", 3: "java310"}),
-]
-
-
-def main():
-    names, passed, failed, skipped = sys.argv[3:], 0, 0, 0
-    if names == ["--list"]:
-        print("\n".join(name for name, *_ in SCENARIOS))
-        return 0
-    if unknown := set(names) - {name for name, *_ in SCENARIOS}:
-        sys.exit(f"no scenario is called {', '.join(sorted(unknown))}")
-    for name, run, kinds in SCENARIOS:
-        if names and name not in names:
-            continue
-        if set(kinds.values()) != {"ox"} and COMMANDS["java"] == "-":
-            print(f"SKIPPED {name}: no Java server")
-            skipped += 1
-            continue
-        started = time.time()
-        try:
-            said = run(kinds)
-            print(f"ok      {name}: {said} ({time.time() - started:.0f} s)", flush=True)
-            passed += 1
-        except Skip as why:
-            print(f"SKIPPED {name}: {why}", flush=True)
-            skipped += 1
-        except Exception as error:  # a scenario tells everything in its exception
-            print(f"FAILED  {name}: {type(error).__name__}: {error}", flush=True)
-            traceback.print_exc()
-            failed += 1
-    print(f"{passed} passed, {failed} failed, {skipped} skipped")
-    return 1 if failed or not passed + skipped else 0
-
-
-def absolute(command):
-    """Members run in folders of their own."""
-    words = shlex.split(command)
-    return shlex.join([os.path.abspath(words[0]) if "/" in words[0] else words[0]] + words[1:])
-
-
-COMMANDS = {"ox": absolute(sys.argv[1]), "java": absolute(sys.argv[2]) if len(sys.argv) > 2 else "-"}
-COMMANDS["java38"] = f"env JAVA_POM=zookeeper-3.8 {COMMANDS['java']}"
-COMMANDS["java310"] = f"env JAVA_POM=zookeeper-3.10 {COMMANDS['java']}"
-if __name__ == "__main__":
-    sys.exit(main())
+])

@@ -1,21 +1,18 @@
-#!/usr/bin/env python3
 """Members that lock their connections (TLS) and say who they are (SASL), Oxkeepers alone and mixed with Apache's server.
 
-  secure.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as in scenario.py. Keys are made with openssl and keytool.
+Keys are made with openssl and keytool.
 """
 
 import os
 import shutil
 import signal
 import subprocess
-import sys
 import time
 
-import scenario
-from scenario import Ensemble, Skip
-from zk import Client
+import pytest
+from harness.client import Client
+from harness.ensemble import Ensemble
+from harness.scenarios import scenarios
 
 JAAS = """
 QuorumServer {
@@ -40,7 +37,7 @@ def run(*words):
 def keys(folder, names):
     """A CA, and a key with certificate for each name, as PKCS12; returns the lines that name the stores of one."""
     if not shutil.which("openssl"):
-        raise Skip("openssl makes the keys, and is not installed")
+        pytest.skip("openssl makes the keys, and is not installed")
     at = folder.rstrip("/") + "/"
     run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=test ca", "-keyout", at + "ca.key", "-out", at + "ca.pem")
     for name in names:
@@ -197,7 +194,7 @@ def renewed(kinds):
 
 
 OX, MIXED, JAVA_LEADS = {1: "ox", 2: "ox", 3: "ox"}, {1: "java", 2: "java", 3: "ox"}, {1: "ox", 2: "ox", 3: "java"}
-scenario.SCENARIOS = [
+test = scenarios([
     ("ox-certificates-are-renewed", renewed, OX),
     ("java-leads-certificates-are-renewed", renewed, JAVA_LEADS),
     ("ox-tls", secured(True, False), OX),
@@ -209,6 +206,4 @@ scenario.SCENARIOS = [
     ("ox-leads-tls-and-sasl", secured(True, True), MIXED),
     ("mixed-changes-over-to-tls", changes_over, {1: "java", 2: "ox", 3: "ox"}),
     ("ox-strangers-stay-outside", strangers, OX),
-]
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

@@ -16,8 +16,9 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from harness import programs
-from harness.connection import Connection, Op, four_letter_word
-from harness.ensemble import Ensemble, until
+from harness.aio import Ensemble, until
+from harness.connection import Connection, four_letter_word
+from harness.wire import Op
 
 SETTINGS = {"tickTime": 500, "initLimit": 10, "syncLimit": 6, "preAllocSize": 64}
 # Longer than syncLimit, after which a member forgets a peer that has stopped.
@@ -26,6 +27,8 @@ REST_S = 4
 BUILT_IN_NODES = 5
 RECOVER_FLAGS = {"Recover": [], "RecoverEmpty": ["--empty"], "RecoverSuperseded": ["--superseded"], "Rejoin": ["--rejoin"]}
 ALONE = {"StartStandalone": "", "StartAlone": "standaloneEnabled=false\n"}
+# The check begins with member 2 as the leader. Whether a stop begins a new epoch depends on that.
+DEPLOYMENT = ["Stop 3: [] | [] | stopped", "Start 3: [] | [] | []", "Write 1: [0] | [0] | [0]"]
 
 
 class Site:
@@ -134,7 +137,7 @@ async def repeat(lines, binary, slots):
     async with slots, Ensemble(directory, dict.fromkeys((1, 2, 3), programs.oxkeeper(binary)), settings=SETTINGS) as ensemble:
         site = Site(ensemble, directory, binary)
         try:
-            for line in ["Write 1: [0] | [0] | [0]", *lines]:
+            for line in [*DEPLOYMENT, *lines]:
                 step, shown = line.split(": ")
                 action, *numbers = step.split()
                 served = [json.loads(text) if text.startswith("[") else None for text in shown.split(" | ")]

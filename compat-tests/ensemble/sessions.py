@@ -1,23 +1,20 @@
-#!/usr/bin/env python3
 """Sessions of ensembles of three, of Oxkeepers or of Apache's servers: local ones, reading without a leader, a handshake that comes too
 late, an end that takes much along. The same steps, the same answers.
-
-  sessions.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as of scenario.py.
 """
 
 import itertools
-import os
 import select
 import signal
 import socket
 import struct
-import sys
 import time
 
-import scenario
-from zk import Client, OPEN_ACL, ZkError, mode, text, word
+from harness.client import OPEN_ACL, Client, ZkError, mode, text, word
+from harness.ensemble import IDLE_MS, Ensemble
+from harness.faults import freeze
+from harness.scenarios import scenarios
+from harness.server import wait_for
+from harness.wire import hello
 
 SESSION_EXPIRED, NOT_READ_ONLY, EPHEMERAL_ON_LOCAL = -112, -119, -120
 
@@ -41,7 +38,7 @@ def ephemeral_multi(path):
 
 
 def local_sessions(kinds, upgrading):
-    ensemble = scenario.Ensemble(kinds, extra=["localSessionsEnabled=true", f"localSessionsUpgradingEnabled={str(upgrading).lower()}"])
+    ensemble = Ensemble(kinds, extra=["localSessionsEnabled=true", f"localSessionsUpgradingEnabled={str(upgrading).lower()}"])
     try:
         leader = ensemble.start_led_by_3()
         follower = next(id for id in kinds if id != leader)
@@ -90,14 +87,10 @@ def local_sessions(kinds, upgrading):
         ensemble.end()
 
 
-def connect_request(session, password, read_only):
-    return text(struct.pack(">iqiq", 0, 0, 8000, session) + text(password) + struct.pack(">b", read_only))
-
-
 def connect_raw(port, session, password, read_only):
     """The bytes of the answer to a ConnectRequest; none when it was closed."""
     with socket.create_connection(("127.0.0.1", port), timeout=5) as connection:
-        connection.sendall(connect_request(session, password, read_only))
+        connection.sendall(hello(8000, session, password, read_only=read_only))
         try:
             return connection.recv(4096)
         except ConnectionResetError:
@@ -108,18 +101,13 @@ class ReadOnlyClient(Client):
     """A client that can do with reads."""
 
     def __init__(self, port, session=0, password=b"\0" * 16):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=5)
-        self.xid, self.events = 0, []
-        self.socket.sendall(connect_request(session, password, True))
-        answer = self.frame()
-        _, self.timeout_ms, self.session = struct.unpack_from(">iiq", answer)
-        self.password, self.read_only = answer[20:36], answer[36]
+        super().__init__(port, 8000, session, password, read_only=True)
 
 
 def read_only(kinds):
     """A member that has lost the others serves readers, and stops when a leader is back."""
-    os.environ["JVMFLAGS"] = "-Dreadonlymode.enabled=true"
-    ensemble = scenario.Ensemble(kinds, extra=["localSessionsEnabled=true"])
+    ensemble = Ensemble(kinds, extra=["localSessionsEnabled=true"])
+    ensemble.environment["JVMFLAGS"] = "-Dreadonlymode.enabled=true"
     try:
         ensemble.start()
         ensemble.leader()
@@ -162,14 +150,13 @@ def read_only(kinds):
         assert word(port, "isro") == "rw"
         return "served readers and stopped"
     finally:
-        os.environ.pop("JVMFLAGS")
         ensemble.end()
 
 
 def late_handshake(kinds):
     """A client is where it is, and then the leader hears of its earlier attempt elsewhere (ZOOKEEPER-710). It must not go on there with
     every write refused."""
-    ensemble = scenario.Ensemble(kinds)
+    ensemble = Ensemble(kinds)
     try:
         ensemble.start()
         leader = ensemble.leader()
@@ -193,7 +180,7 @@ def late_handshake(kinds):
 
 def long_farewell(kinds):
     """A session ends with more ephemeral nodes than a transaction can name, and everybody stays (ZOOKEEPER-4306)."""
-    ensemble = scenario.Ensemble(kinds)
+    ensemble = Ensemble(kinds)
     try:
         ensemble.start()
         leader = ensemble.leader()
@@ -216,11 +203,11 @@ def long_farewell(kinds):
 def unsure_leader(kinds):
     """A leader whose quorum does not answer may have been deposed, however short a time ago it was heard: it calls no session expired,
     and gives back those that it knows (D13)."""
-    ensemble = scenario.Ensemble(kinds, extra=["tickTime=2000", "syncLimit=30", "maxSessionTimeout=60000"])
+    ensemble = Ensemble(kinds, extra=["tickTime=2000", "syncLimit=30", "maxSessionTimeout=60000"])
 
     def asks(id):
         asking = socket.create_connection(("127.0.0.1", ensemble.client(id)), timeout=20)
-        asking.sendall(connect_request(ended.session, ended.password, False))
+        asking.sendall(hello(8000, ended.session, ended.password))
         return asking
 
     def is_told(asking):
@@ -238,7 +225,7 @@ def unsure_leader(kinds):
         ended.end()
         try:
             for id in silent:
-                scenario.freeze(ensemble.processes[id])
+                freeze(ensemble.processes[id])
             Client(ensemble.client(left), session=living.session, password=living.password, timeout_ms=60000)
             asking = asks(left)
             assert asks(5).recv(4096) == b"", "a leader without a quorum does not send its client elsewhere"
@@ -256,10 +243,10 @@ def unsure_leader(kinds):
 def lone_writer(kinds):
     """One client writes without a pause: every member gets the last write without a further request, and writes continue
     while a follower is stopped."""
-    ensemble = scenario.Ensemble(kinds, extra=["tickTime=2000", "syncLimit=150", f"maxSessionTimeout={scenario.IDLE_MS}"])
+    ensemble = Ensemble(kinds, extra=["tickTime=2000", "syncLimit=150", f"maxSessionTimeout={IDLE_MS}"])
     try:
         ensemble.start_led_by_3()
-        clients = {id: Client(ensemble.client(id), timeout_ms=scenario.IDLE_MS) for id in kinds}
+        clients = {id: Client(ensemble.client(id), timeout_ms=IDLE_MS) for id in kinds}
         clients[3].create("/node")
         values = (b"%d" % number for number in itertools.count())
 
@@ -271,7 +258,7 @@ def lone_writer(kinds):
         for writer, stands in ((3, 1), (3, 2), (1, 2)):
             last = writes(writer)
             for reader in clients.values():
-                scenario.wait_for(lambda: reader.get("/node") == last)
+                wait_for(lambda: reader.get("/node") == last)
             writes(writer)
             # Without a wait for its threads: the writes continue at once.
             ensemble.processes[stands].send_signal(signal.SIGSTOP)
@@ -289,15 +276,15 @@ def lone_writer(kinds):
 def quiet_term(kinds):
     """Before anybody has written, a new leader tells the zxid at which its epoch begins. A follower of the original refuses who has seen
     that; an Oxkeeper takes the client, and tells it no zxid before that one (D14)."""
-    ensemble = scenario.Ensemble(kinds, extra=["maxSessionTimeout=120000"])
+    ensemble = Ensemble(kinds, extra=["maxSessionTimeout=120000"])
     try:
         ensemble.start_led_by_3()
         first = Client(ensemble.client(3), timeout_ms=120000)
         first.create("/node")
         for id in (1, 2):
-            scenario.wait_for(lambda: ensemble.has_logged(id, "/node"))
+            wait_for(lambda: ensemble.has_logged(id, "/node"))
         ensemble.kill(3)
-        scenario.wait_for(lambda: f"Zxid: {2 << 32:#x}" in word(ensemble.client(2), "srvr"))
+        wait_for(lambda: f"Zxid: {2 << 32:#x}" in word(ensemble.client(2), "srvr"))
         assert ensemble.leader() == 2
 
         def moves_to(id, seen):
@@ -323,7 +310,7 @@ def quiet_term(kinds):
 
 
 OX3, JAVA3 = {id: "ox" for id in (1, 2, 3)}, {id: "java" for id in (1, 2, 3)}
-scenario.SCENARIOS = [
+test = scenarios([
     ("ox-local-upgrading", lambda kinds: local_sessions(kinds, True), OX3),
     ("ox-local-refusing", lambda kinds: local_sessions(kinds, False), OX3),
     ("ox-read-only", read_only, OX3),
@@ -343,7 +330,4 @@ scenario.SCENARIOS = [
       if (who, name) != ("java", "long-farewell")],  # whose servers all end
     ("mixed-local-upgrading", lambda kinds: local_sessions(kinds, True), {1: "ox", 2: "ox", 3: "java"}),
     ("mixed-local-refusing", lambda kinds: local_sessions(kinds, False), {1: "java", 2: "java", 3: "ox"}),
-]
-
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

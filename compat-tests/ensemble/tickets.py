@@ -1,23 +1,20 @@
-#!/usr/bin/env python3
-"""Members that say who they are by Kerberos, Oxkeepers alone and mixed with Apache's server, with a KDC of MIT's.
-
-  tickets.py OXKEEPER [JAVA_SERVER] [NAME...]
-
-Arguments and last line as in scenario.py.
-"""
+"""Members that say who they are by Kerberos, Oxkeepers alone and mixed with Apache's server, with a KDC of MIT's."""
 
 import contextlib
 import os
 import shutil
 import socket
 import subprocess
-import sys
 import threading
 import time
 
-import scenario
-from scenario import JAVA_LEADS, OX3, OX_LEADS, Skip, free_ports, wait_for
-from secure import SASL, works
+import pytest
+from harness.ensemble import JAVA_LEADS, OX3, OX_LEADS, Ensemble
+from harness.scenarios import scenarios
+from harness.server import wait_for
+from lib.free_ports import free_ports
+
+from .secure import SASL, works
 
 REALM = "EXAMPLE.COM"
 CIPHERS = "aes256-cts:normal aes128-cts:normal aes256-sha2:normal aes128-sha2:normal"
@@ -29,13 +26,13 @@ SECTION = """%s {
 os.environ["PATH"] += ":/usr/sbin"
 
 
-class Kerberized(scenario.Ensemble):
+class Kerberized(Ensemble):
     """Member N is at 127.0.0.N, unless all are at `host`. It is zkquorum/HOST to who dials it, and learner/HOST when it dials.
     The first KDC of the realm is never there."""
 
     def __init__(self, kinds, host=None, extra=()):
         if not shutil.which("krb5kdc"):
-            raise Skip("there is no KDC: scripts/test kerberos installs one")
+            pytest.skip("there is no KDC: scripts/test kerberos installs one")
         # With fips-mode as it comes.
         extra = [*SASL[:3], "quorum.auth.kerberos.servicePrincipal=zkquorum/_HOST", *extra]
         super().__init__(kinds, {id: [host or f"127.0.0.{id}"] for id in kinds}, extra)
@@ -93,9 +90,9 @@ class Kerberized(scenario.Ensemble):
                 self.new_keys(name, ciphers)
         self.write(f"{id}/jaas.conf", "".join(SECTION % (section, self.keytab(name), f"{name}@{REALM}") for section, name in names.items()))
 
-    def command(self, id):
+    def prefix(self, id):
         flags = f"-Djava.security.auth.login.config={self.folder}/{id}/jaas.conf -Djava.security.krb5.conf={self.folder}/krb5.conf"
-        return ["env", f"SERVER_JVMFLAGS={flags} {self.environment.get('SERVER_JVMFLAGS', '')}", *super().command(id)]
+        return ["env", f"SERVER_JVMFLAGS={flags} {self.environment.get('SERVER_JVMFLAGS', '')}"]
 
     def fails_over(self, path):
         """Everybody has dialled somebody, and was dialled."""
@@ -256,7 +253,7 @@ def strangers(kinds):
         ensemble.end()
 
 
-scenario.SCENARIOS = [
+test = scenarios([
     ("ox-leads-kerberos", led(), OX_LEADS),
     ("java-leads-kerberos", led(), JAVA_LEADS),
     ("java38-leads-kerberos", led(), {1: "ox", 2: "ox", 3: "java38"}),
@@ -267,6 +264,4 @@ scenario.SCENARIOS = [
     ("ox-keys-change", keys_change, OX3),
     ("ox-tickets-end", tickets_end, OX3),
     ("ox-strangers-with-tickets", strangers, OX3),
-]
-if __name__ == "__main__":
-    sys.exit(scenario.main())
+])

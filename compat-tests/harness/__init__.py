@@ -1,6 +1,7 @@
-"""Starts real servers, talks to them and troubles them, on asyncio and the standard library.
+"""Starts real servers, talks to them and troubles them. Only `scenarios` needs more than the standard library.
 
-launcher: `programs`, `ensemble`
-client:   `connection` (the protocol), `session` (the timers of real libraries)
-faults:   `faults`, on `network` and `sandbox`
+launcher: `programs`, `server` (one process), `ensemble`; `aio` for tests on asyncio
+client:   `wire` (the protocol), `client`, `admin`, `load`; `connection` and `session` for tests on asyncio
+faults:   `faults`, `disk`, `hosts`, `network`, `sandbox`
+pytest:   `scenarios`
 """

@@ -1,4 +1,4 @@
-"""The client protocol on one TCP connection. It has no timers; `session` adds them."""
+"""The raw client on asyncio: one connection. It has no timers; `session` adds them."""
 
 import asyncio
 import struct
@@ -6,48 +6,12 @@ from abc import ABC, abstractmethod
 from collections import deque
 from contextlib import closing
 from dataclasses import dataclass
-from enum import IntEnum
 from time import monotonic
 
-Address = tuple[str, int]
+from . import wire
+from .wire import EVENT_XID, PING_XID, SESSION_EXPIRED, Address, Op, ZkError, text
 
-NO_NODE, NODE_EXISTS, SESSION_EXPIRED = -101, -110, -112
-EVENT_XID, PING_XID = -1, -2
-EPHEMERAL = 1
 READ_BYTES = 32768
-
-
-class Op(IntEnum):
-    CREATE = 1
-    GET_DATA = 4
-    SET_DATA = 5
-    GET_CHILDREN = 8
-    SYNC = 9
-    PING = 11
-    CLOSE_SESSION = -11
-
-
-class ZkError(Exception):
-    def __init__(self, code: int) -> None:
-        super().__init__(f"error {code}")
-        self.code = code
-
-
-def integer(value: int) -> bytes:
-    return struct.pack(">i", value)
-
-
-def sized(value: str | bytes) -> bytes:
-    data = value.encode() if isinstance(value, str) else value
-    return integer(len(data)) + data
-
-
-def read_sized(data: bytes, offset: int = 0) -> bytes:
-    (length,) = struct.unpack_from(">i", data, offset)
-    return data[offset + 4:offset + 4 + max(length, 0)]
-
-
-OPEN_ACL = integer(1) + integer(31) + sized("world") + sized("anyone")
 
 
 class Requests(ABC):
@@ -58,25 +22,19 @@ class Requests(ABC):
         """Returns the body of the reply. Raises `ZkError` or `ConnectionError`."""
 
     async def create(self, path: str, data: bytes = b"", flags: int = 0) -> str:
-        return read_sized(await self.call(Op.CREATE, sized(path) + sized(data) + OPEN_ACL + integer(flags))).decode()
+        return wire.read_text(await self.call(Op.CREATE, wire.create(path, data, flags))).decode()
 
     async def get(self, path: str, watch: bool = False) -> bytes:
-        return read_sized(await self.call(Op.GET_DATA, sized(path) + bytes([watch])))
+        return wire.read_text(await self.call(Op.GET_DATA, text(path) + bytes([watch])))
 
     async def set(self, path: str, data: bytes) -> None:
-        await self.call(Op.SET_DATA, sized(path) + sized(data) + integer(-1))
+        await self.call(Op.SET_DATA, wire.set_data(path, data))
 
     async def sync(self) -> None:
-        await self.call(Op.SYNC, sized("/"))
+        await self.call(Op.SYNC, text("/"))
 
     async def children(self, path: str) -> list[str]:
-        reply = await self.call(Op.GET_CHILDREN, sized(path) + b"\0")
-        names, offset = [], 4
-        while offset < len(reply):
-            name = read_sized(reply, offset)
-            names.append(name.decode())
-            offset += 4 + len(name)
-        return names
+        return wire.read_names(await self.call(Op.GET_CHILDREN, text(path) + b"\0"))
 
 
 @dataclass
@@ -85,7 +43,7 @@ class SessionState:
 
     timeout_s: float = 30
     id: int = 0
-    password: bytes = bytes(16)
+    password: bytes = wire.NO_PASSWORD
     zxid: int = 0
 
 
@@ -126,17 +84,15 @@ class Connection(asyncio.BufferedProtocol, Requests):
 
     async def _shake_hands(self) -> None:
         state = self.state
-        request = struct.pack(">iqiq", 0, state.zxid, round(state.timeout_s * 1000), state.id) + sized(state.password) + b"\0"
-        self._transport.write(sized(request))
+        self._transport.write(wire.hello(round(state.timeout_s * 1000), state.id, state.password, state.zxid))
 
-        reply = await self._handshake
-        _, timeout_ms, session = struct.unpack_from(">iiq", reply)
-        if timeout_ms <= 0:
+        grant = wire.read_grant(await self._handshake)
+        if grant.timeout_ms <= 0:
             raise ZkError(SESSION_EXPIRED)
 
-        state.timeout_s = timeout_ms / 1000
-        state.id = session
-        state.password = read_sized(reply, 16)
+        state.timeout_s = grant.timeout_ms / 1000
+        state.id = grant.session
+        state.password = grant.password
         self.opened_at = monotonic()
 
     @property
@@ -150,16 +106,16 @@ class Connection(asyncio.BufferedProtocol, Requests):
         self._xid += 1
         future: asyncio.Future[bytes] = self._loop.create_future()
         self._pending.append((self._xid, future))
-        self._transport.write(sized(integer(self._xid) + integer(op) + body))
+        self._transport.write(wire.request(self._xid, op, body))
         self.requested_at = monotonic()
 
-        reply = await future
-        if code := struct.unpack_from(">i", reply, 12)[0]:
-            raise ZkError(code)
-        return reply[16:]
+        reply = wire.read_reply(await future)
+        if reply.error:
+            raise ZkError(reply.error)
+        return reply.body
 
     def ping(self) -> None:
-        self._transport.write(sized(integer(PING_XID) + integer(Op.PING)))
+        self._transport.write(wire.PING)
         self.pinged_at = monotonic()
 
     def close(self, reason: str = "closed by the test") -> None:
@@ -199,7 +155,7 @@ class Connection(asyncio.BufferedProtocol, Requests):
         xid, zxid = struct.unpack_from(">iq", frame) if self._handshake.done() else (0, 0)
 
         if xid == EVENT_XID:
-            self.events.append((struct.unpack_from(">i", frame, 16)[0], read_sized(frame, 24).decode()))
+            self.events.append(wire.read_event(wire.read_reply(frame).body))
         elif self._pending and xid == self._pending[0][0]:
             self.state.zxid = max(self.state.zxid, zxid)
             _, future = self._pending.popleft()

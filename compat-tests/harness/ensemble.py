@@ -1,183 +1,185 @@
-"""The launcher: a standalone server or an ensemble, in which each member runs any `Program`."""
+"""Several servers with short timeouts, which a scenario starts, kills and compares."""
 
-import asyncio
 import os
 import re
+import shutil
 import signal
 import subprocess
-from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import closing
+import tempfile
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from time import monotonic
-from typing import Self, TypeVar
+from typing import Self
 
-from lib.free_ports import free_ports
+from . import programs
+from .client import Client, mode, word
+from .server import Server
+from .wire import NO_NODE, Address, ZkError
 
-from .connection import Address, Connection, Op, four_letter_word
-from .network import Network
-from .programs import Program, installed
+# Each member's program, by its name in `programs.named`.
+Kinds = dict[int, str]
 
-T = TypeVar("T")
+OX3 = {1: "ox", 2: "ox", 3: "ox"}
+JAVA3 = {1: "java", 2: "java", 3: "java"}
+JAVA_LEADS = {1: "ox", 2: "ox", 3: "java"}
+OX_LEADS = {1: "java", 2: "java", 3: "ox"}
 
 SETTINGS = {
-    "tickTime": 2000,
-    "initLimit": 10,
-    "syncLimit": 5,
-    "maxClientCnxns": 0,
-    "4lw.commands.whitelist": "*",
+    "clientPortAddress": None,
+    "tickTime": 500,
+    "initLimit": 20,
+    "syncLimit": 6,
     "admin.enableServer": "false",
+    "4lw.commands.whitelist": "*",
+    "preAllocSize": 64,
 }
-SYNC_LIMIT_S = 10
-WAIT_S = 120
-
-
-async def until(what: str, probe: Callable[[], Awaitable[T | None]], timeout_s: float = WAIT_S) -> T:
-    """Returns the first true result of `probe`."""
-    deadline = monotonic() + timeout_s
-    while not (result := await probe()):
-        if monotonic() > deadline:
-            raise TimeoutError(f"waited {timeout_s:g} s for {what}")
-        await asyncio.sleep(0.2)
-    return result
-
-
-class Member:
-    """`program` may be replaced between a stop and a start."""
-
-    def __init__(self, number: int, program: Program, directory: Path, host: str) -> None:
-        client, quorum, election = free_ports(3)
-        self.program = program
-        self.address: Address = (host, client)
-        self.peer_address = f"{host}:{quorum}:{election}"
-        self.data = directory / "data" / str(number)
-        self.config = directory / f"{number}.cfg"
-        self.log = directory / f"{number}.log"
-        self.disk_control = directory / "data" / f"{number}-disk-delay"
-        self.prefix: list[str] = []
-        self.process: subprocess.Popen[bytes] | None = None
-
-    def start(self) -> None:
-        command = [*self.prefix, *self.program.command, str(self.config)]
-        environment = {**os.environ, "JVMFLAGS": " ".join(self.program.jvm_flags)}
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
-
-    @property
-    def is_running(self) -> bool:
-        return self.process is not None and self.process.poll() is None
-
-    def send(self, number: signal.Signals) -> None:
-        if self.process:
-            self.process.send_signal(number)
-
-    async def stop(self, how: signal.Signals = signal.SIGKILL) -> None:
-        self.send(how)
-        if self.process:
-            await asyncio.to_thread(self.process.wait, WAIT_S)
-
-    async def mode(self) -> str:
-        """Returns the role that `srvr` shows, which is empty if the member does not serve."""
-        found = re.search(r"^Mode: (.+)", await four_letter_word(self.address, "srvr"), re.MULTILINE)
-        return found[1] if found else ""
-
-    async def answers(self) -> bool:
-        if not self.is_running:
-            raise ChildProcessError(f"a member has exited; {self.log} ends with:\n{self.log.read_text()[-2000:]}")
-        return bool(await four_letter_word(self.address, "ruok"))
-
-    async def serves(self) -> bool:
-        """Whether it opens a session, which its mode does not prove."""
-        try:
-            async with asyncio.timeout(5):
-                with closing(await Connection.open(self.address)) as connection:
-                    await connection.call(Op.CLOSE_SESSION)
-        except OSError:
-            return False
-        return True
+# The timeout of a session that sends no pings while members restart. It needs a maxSessionTimeout that allows it.
+IDLE_MS = 600000
+# How long a check waits for a reply whose speed it does not test.
+REPLY_SECONDS = 30
 
 
 class Ensemble:
-    """Inside `async with`, all members have served, and the voter with the highest number leads at first.
+    """`hosts` are the addresses of all members or of each, and `extra` are lines of zoo.cfg.
 
-    Without a `network`, the members run on loopback. `slow_disks` prepares them for `faults.slow_disk`. Only these two need root.
+    A change of `kinds` or `environment` applies from a member's next start. Leaving a `with` block calls `end`.
     """
 
-    def __init__(
-        self,
-        directory: Path,
-        programs: Mapping[int, Program],
-        *,
-        observers: Collection[int] = (),
-        settings: Mapping[str, object] | None = None,
-        network: Network | None = None,
-        slow_disks: bool = False,
-    ) -> None:
-        self.members = {n: Member(n, program, directory, network.host(n) if network else "127.0.0.1") for n, program in programs.items()}
-        self.voters = [n for n in programs if n not in observers]
-        servers = {f"server.{n}": member.peer_address + (":observer" if n in observers else "") for n, member in self.members.items()}
+    def __init__(self, kinds: Kinds, hosts: Sequence[str] | Mapping[int, Sequence[str]] = ("127.0.0.1",), extra: Sequence[str] = ()) -> None:
+        self.kinds = dict(kinds)
+        self.environment: dict[str, str] = {}
+        self.folder = tempfile.mkdtemp(prefix="ensemble-")
+        self.members = {n: Server(programs.named(kind), Path(self.folder, str(n))) for n, kind in kinds.items()}
+        self.ports = {n: member.ports for n, member in self.members.items()}
+        # The members that should be running.
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+
+        hosts = hosts if isinstance(hosts, Mapping) else dict.fromkeys(kinds, hosts)
+        lines = [f"server.{n}={'|'.join(map(member.peer_address, hosts[n]))}:participant" for n, member in self.members.items()]
+        if max(map(len, hosts.values())) > 1:
+            lines.append("multiAddress.enabled=true")
+            # Java reads this key of zoo.cfg too late.
+            self.environment["SERVER_JVMFLAGS"] = "-Dzookeeper.multiAddress.enabled=true"
 
         for n, member in self.members.items():
-            lines = {**SETTINGS, "dataDir": member.data, "clientPortAddress": member.address[0], "clientPort": member.address[1]}
-            if len(servers) > 1:
-                lines.update(servers, peerType="observer" if n in observers else "participant")
-            lines.update(settings or {})
+            member.write_myid(n)
+            member.configure(SETTINGS, *lines, *extra)
 
-            member.data.mkdir(parents=True)
-            (member.data / "myid").write_text(f"{n}\n")
-            member.config.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
-
-            if network:
-                member.prefix += network.prefix(n)
-            if slow_disks:
-                member.prefix += [*installed("slow_disk"), str(member.disk_control)]
-
-    async def __aenter__(self) -> Self:
-        try:
-            await self._start()
-        except BaseException:
-            await self.__aexit__()
-            raise
+    def __enter__(self) -> Self:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
+    def __exit__(self, *_: object) -> None:
+        self.end()
+
+    def client(self, n: int) -> int | Address:
+        """Returns where a client finds the member."""
+        return self.members[n].port
+
+    def prefix(self, n: int) -> list[str]:
+        """Returns the command under which the member runs."""
+        return []
+
+    def config(self, n: int) -> Path:
+        return self.members[n].config
+
+    def files(self, n: int) -> Path:
+        return self.members[n].data / "version-2"
+
+    def log(self, n: int) -> str:
+        return self.members[n].output()
+
+    def tail(self, n: int) -> str:
+        return f"--- member {n} ({self.kinds[n]})\n{self.members[n].tail()}"
+
+    def has_logged(self, n: int, path: str) -> bool:
+        return any(path.encode() in file.read_bytes() for file in self.files(n).glob("log.*"))
+
+    def start(self, *numbers: int) -> None:
+        for n in numbers or self.kinds:
+            member = self.members[n]
+            member.program = programs.named(self.kinds[n])
+            member.prefix = self.prefix(n)
+            member.environment = self.environment
+            self.processes[n] = member.start()
+
+    def start_led_by_3(self, timeout_s: float = 40) -> int:
+        """Without data, the higher of the first two members leads. If all started at once, a JVM would come last."""
+        self.start(3, 2)
+        assert self.leader(timeout_s) == 3, self.modes()
+
+        self.start(1)
+        return self.leader(timeout_s)
+
+    def kill(self, n: int, how: signal.Signals = signal.SIGKILL) -> None:
+        del self.processes[n]
+        self.members[n].kill(how)
+
+    def end(self) -> None:
+        """Kills all members, and removes their files unless ENSEMBLE_KEEP is set."""
+        self.processes.clear()
         for member in self.members.values():
-            member.send(signal.SIGKILL)
-        for member in self.members.values():
-            await member.stop()
+            member.kill()
 
-    async def _start(self) -> None:
-        first = max(self.voters)
-        for group in ([first], self.members.keys() - {first}):
-            for n in group:
-                self.members[n].start()
-            for n in group:
-                await until(f"member {n} to start", self.members[n].answers)
+        if not os.environ.get("ENSEMBLE_KEEP"):
+            shutil.rmtree(self.folder, ignore_errors=True)
 
-        # Among equal histories, the highest number wins the next election.
-        for _ in range(5):
-            leader = await self.settle()
-            if leader == first:
-                return
-            await self.members[leader].stop()
-            self.members[leader].start()
-        raise TimeoutError(f"member {first} does not become the leader")
+    def modes(self) -> dict[int, str]:
+        return {n: mode(self.client(n)) for n in self.processes}
 
-    def connect_string(self, *members: int) -> str:
-        return ",".join("{}:{}".format(*self.members[n].address) for n in members or self.members)
+    def leader(self, timeout_s: float = 40) -> int:
+        """Waits until one of the running members leads and the others follow."""
+        deadline = time.monotonic() + timeout_s
+        while time.monotonic() < deadline:
+            modes = self.modes()
+            if sorted(modes.values()) == ["follower"] * (len(modes) - 1) + ["leader"]:
+                return next(n for n, role in modes.items() if role == "leader")
 
-    async def leader(self) -> int | None:
-        """Returns the first voter to say that it leads, so a frozen follower causes no delay."""
-        async def ask(n: int) -> int | None:
-            return n if await self.members[n].mode() in ("leader", "standalone") else None
+            for n, process in self.processes.items():
+                assert process.poll() is None, f"member {n} has exited with {process.returncode}: {self.tail(n)}"
+            time.sleep(0.1)
+        raise AssertionError("\n".join([f"no leader: {self.modes()}", *map(self.tail, self.kinds)]))
 
-        for answer in asyncio.as_completed([ask(n) for n in self.voters]):
-            if leader := await answer:
-                return leader
-        return None
+    def tree(self, n: int) -> str:
+        """Returns a line with the path, data and stat of each znode."""
+        def visit(paths: list[str]) -> Iterator[str]:
+            for path, (stat, data, children) in zip(paths, client.describe(paths), strict=True):
+                yield f"{path} {data!r} {stat.hex()}"
+                yield from visit([f"{path}/{name}" for name in children])
 
-    async def settle(self) -> int:
-        """Waits until every member serves. Returns the leader."""
-        for n, member in self.members.items():
-            await until(f"member {n} to join", member.mode)
-            await until(f"member {n} to serve", member.serves)
-        return await until("a leader", self.leader)
+        client = Client(self.client(n), wait=REPLY_SECONDS)
+        client.sync()
+        tree = "\n".join(visit([f"/{name}" for name in client.children("/") if name != "zookeeper"]))
+        client.end()
+        return tree
+
+    def trees(self) -> str:
+        """Waits until all running members have the same tree, and returns it."""
+        for _ in range(100):
+            try:
+                found = {n: self.tree(n) for n in self.processes}
+            except ZkError as error:
+                # A session may expire while its ephemeral znodes are being read.
+                if error.code != NO_NODE:
+                    raise
+                found = {}
+
+            if len(set(found.values())) == 1:
+                self.check_digests()
+                return next(iter(found.values()))
+            time.sleep(0.1)
+        raise AssertionError(f"the trees differ: {found}")
+
+    def check_digests(self) -> None:
+        """The last digest that all members have must be equal, and Oxkeeper must have counted no mismatch.
+
+        Java counts a false mismatch if it is killed after a SNAP sync under load.
+        """
+        kept = {}
+        for n in self.processes:
+            lines = [line for line in word(self.client(n), "mntr", REPLY_SECONDS).splitlines() if "digest_mismatches" in line]
+            assert lines == ["zk_digest_mismatches_count\t0"] or self.kinds[n] != "ox", f"member {n}: {lines}"
+            kept[n] = dict(re.findall(r"^([0-9a-f]+): (-?\d+)$", word(self.client(n), "hash", REPLY_SECONDS), re.MULTILINE))
+
+        common = set.intersection(*(set(digests) for digests in kept.values()))
+        last = max(common, key=lambda zxid: int(zxid, 16), default=None)
+        assert len({digests.get(last) for digests in kept.values()}) == 1, f"digests at {last}: {kept}"

@@ -1,17 +1,32 @@
-"""The fault kit. Each fault is a context manager that heals it on exit. Faults of different kinds may overlap."""
+"""The fault kit. A context manager heals its fault on exit. Faults of different kinds may overlap."""
 
 import signal
+import subprocess
 from collections.abc import AsyncIterator, Collection, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
+from pathlib import Path
 
-from .ensemble import Member
+from .aio import Member
 from .network import Link, Network, Rule
+from .server import Server, wait_for
 
 HUNG_S = 10**6
 
 
+def freeze(process: subprocess.Popen[bytes]) -> None:
+    """Sends SIGSTOP, and waits until all threads have stopped, which takes a moment on a busy machine."""
+    def has_stopped(thread: Path) -> bool:
+        try:
+            return (thread / "stat").read_text().rpartition(")")[2].split()[0] == "T"
+        except (FileNotFoundError, ProcessLookupError):
+            return True
+
+    process.send_signal(signal.SIGSTOP)
+    wait_for(lambda: all(map(has_stopped, Path(f"/proc/{process.pid}/task").iterdir())), pause=0.005)
+
+
 @contextmanager
-def paused(member: Member) -> Iterator[None]:
+def paused(member: Server) -> Iterator[None]:
     member.send(signal.SIGSTOP)
     try:
         yield
@@ -28,7 +43,7 @@ async def stopped(member: Member, how: signal.Signals = signal.SIGKILL) -> Async
 
 
 @contextmanager
-def slow_disk(member: Member, delay_s: float = HUNG_S) -> Iterator[None]:
+def slow_disk(member: Server, delay_s: float = HUNG_S) -> Iterator[None]:
     """Delays each fsync and O_DSYNC write."""
     assert str(member.disk_control) in member.prefix, "the ensemble needs slow_disks=True"
     member.disk_control.write_text(str(round(delay_s * 1000)))

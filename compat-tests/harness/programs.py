@@ -45,6 +45,17 @@ def under_test() -> Program:
     return Program(tuple(shlex.split(command))) if command else java()
 
 
+def named(kind: str) -> Program:
+    """`ox` is the server under test. The others are `java`, `java38`, `java310` and `release`."""
+    return under_test() if kind == "ox" else Program(installed(kind))
+
+
+def tool(kind: str = "ox") -> list[str]:
+    """The command of an Oxkeeper program, to which a subcommand is appended."""
+    first, *rest = named(kind).command[:-1]
+    return [os.path.abspath(first) if "/" in first else first, *rest]
+
+
 def executable(text: str) -> Path:
     """An argument type for argparse."""
     path = Path(text).resolve()

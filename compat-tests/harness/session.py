@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from time import monotonic
 
-from .connection import Address, Connection, Requests, SessionState, ZkError
+from .connection import Connection, Requests, SessionState
+from .wire import Address, ZkError
 
 # kazoo backs off for much longer by default, which would turn a small difference in timing into an outage.
 ROUND_DELAY_MAX_S = 1.6

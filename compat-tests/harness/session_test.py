@@ -4,8 +4,9 @@ import asyncio
 import struct
 import unittest
 
-from .connection import PING_XID, SessionState, sized
+from .connection import SessionState
 from .session import LIBRARIES, Session
+from .wire import PING_XID, text
 
 GRANTED_MS = 150
 SESSION_ID = 7
@@ -28,14 +29,14 @@ class SessionTest(unittest.IsolatedAsyncioTestCase):
         self.addCleanup(self.writer.close)
 
         request = await self.frame()
-        self.writer.write(sized(struct.pack(">iiq", 0, GRANTED_MS, SESSION_ID) + sized(SessionState.password)))
+        self.writer.write(text(struct.pack(">iiq", 0, GRANTED_MS, SESSION_ID) + text(SessionState.password) + b"\0"))
         return int.from_bytes(request[16:24])
 
     async def frame(self) -> bytes:
         return await self.reader.readexactly(int.from_bytes(await self.reader.readexactly(4)))
 
     def reply(self, *xids: int) -> None:
-        self.writer.writelines(sized(struct.pack(">iqi", xid, 0, 0)) for xid in xids)
+        self.writer.writelines(text(struct.pack(">iqi", xid, 0, 0)) for xid in xids)
 
     async def test_a_silent_connection_is_given_up_by_the_granted_timeout(self) -> None:
         session = await self.connect("go")

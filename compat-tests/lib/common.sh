@@ -11,7 +11,7 @@ ROOT="$(dirname "$COMPAT")"
 LIB="$COMPAT/lib"
 CACHE="${OXKEEPER_CACHE:-$ROOT/target/compat-cache}"
 mkdir -p "$CACHE" && CACHE="$(cd "$CACHE" && pwd)"
-export COMPAT ROOT LIB CACHE
+export COMPAT ROOT LIB CACHE PYTHONPATH="$COMPAT"
 # Scenarios change folders; a relative SERVER_CMD is meant from here.
 if [[ ${SERVER_CMD:-} == */* && $SERVER_CMD != /* ]]; then export SERVER_CMD="$PWD/$SERVER_CMD"; fi
 NAME=compat PASSED=0 FAILED=0 SKIPPED=0 PIDS=() STARTED=$SECONDS
@@ -65,7 +65,7 @@ install_kazoo() {
         cmp -s "$requirements" "$venv/.done" && exit 0
         note "installing kazoo and what its tests need"
         rm -rf "$venv"
-        python3 -m venv "$venv" && "$venv/bin/pip" -q install -r "$requirements" && cp "$requirements" "$venv/.done"
+        python3 -m venv "$venv" && "$venv/bin/pip" -q install --no-compile -r "$requirements" && cp "$requirements" "$venv/.done"
     ) 9>"$venv.lock" >&2
 }
 

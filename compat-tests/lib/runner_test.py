@@ -68,10 +68,3 @@ class Runner(unittest.TestCase):
             environment = {**os.environ, "TEST_PORTS_FILE": file.name}
             ports = {port for _ in range(2) for port in subprocess.check_output(command, cwd=HERE, env=environment).split()}
         self.assertEqual(len(ports), 10)
-
-
-if __name__ == "__main__":
-    result = unittest.main(exit=False).result
-    failed = len(result.failures) + len(result.errors)
-    print(f"{result.testsRun - failed} passed, {failed} failed, 0 skipped")
-    sys.exit(failed)

@@ -11,14 +11,12 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(TESTS / "lib"))
-
-from free_ports import free_ports
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness.programs import COMPAT, Program
+from harness.server import Server
 
 RELEASES = {"3.8.6": "zookeeper-3.8", "3.9.7": "zookeeper", "3.10.0": "zookeeper-3.10"}
 PLAIN = "clientPort={port}\nclientPortAddress=127.0.0.1\n"
@@ -78,22 +76,13 @@ def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
 
-@contextmanager
-def server(command: list[str | Path], home: Path) -> Iterator[subprocess.Popen[bytes]]:
-    with (home / "log").open("w") as log, subprocess.Popen([*command, home / "zoo.cfg"], stdout=log, stderr=log) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-def serves(program: str, process: subprocess.Popen[bytes], log: Path, *request: str) -> bool:
+def serves(program: str, server: Server, *request: str) -> bool:
     """Waits until the server has started or failed, and sends the request."""
     deadline = time.monotonic() + 300
-    while not any(sign in log.read_text(errors="replace") for sign in STARTED):
-        if process.poll() is not None:
+    while not any(sign in server.output() for sign in STARTED):
+        if not server.is_running:
             return False
-        assert time.monotonic() < deadline, f"the server neither starts nor exits:\n{log.read_text()}"
+        assert time.monotonic() < deadline, f"the server neither starts nor exits:\n{server.output()}"
         time.sleep(0.2)
     for _ in range(5):
         if "Mode: " in run(program, "4lw", "srvr").stdout:
@@ -106,30 +95,38 @@ def serves(program: str, process: subprocess.Popen[bytes], log: Path, *request: 
 
 def compare(program: str, case: Case, home: Path) -> Iterator[tuple[str, bool, str]]:
     """For each release: whether the check is right, and the evidence."""
-    port, quorum, election = free_ports(3)
-    config, saved = home / "zoo.cfg", home.with_name("saved")
-    home.mkdir()
+    server = Server(Program((program, "server")), home)
+    port, quorum, election = server.ports
+    saved = home.with_name("saved")
     subprocess.run(["sh", "-ec", FILES], cwd=home, check=True, capture_output=True)
     settings = case.settings.format(home=home, port=port, quorum=quorum, election=election)
-    config.write_text(f"dataDir={home}/data\nadmin.enableServer=false\npreAllocSize=64\n{settings}\n")
+    server.configure({"clientPort": None, "clientPortAddress": None, "admin.enableServer": "false", "preAllocSize": 64}, settings)
+
     login = f"-Djava.security.auth.login.config={home}/jaas.conf" if SASL in settings else ""
     tls = ["client.secure=true", *STORES.format(home=home).split()] if STORES in case.settings else []
     os.environ.update(OXKEEPER_SERVER=f"127.0.0.1:{port}", SERVER_JVMFLAGS=login, CLIENT_JVMFLAGS=" -Dzookeeper.".join([login, *tls]))
-    with server([program, "server"], home) as process:
-        assert serves(program, process, home / "log", "create", "/node", "x" * 10_000), (home / "log").read_text()
+    with server:
+        assert serves(program, server, "create", "/node", "x" * 10_000), server.output()
+    # Oxkeeper's lines must not pass for the start of Java.
+    server.log.unlink()
+
     subprocess.run(["sh", "-ec", case.then], cwd=home, check=True, capture_output=True)
     os.environ["SERVER_JVMFLAGS"] += f" {case.flags}"
-    own = run(program, "check", config)
+    own = run(program, "check", server.config)
     assert own.returncode < 2, own.stdout
+
     shutil.copytree(home, saved)
     for release, pom in RELEASES.items():
         shutil.rmtree(home)
         shutil.copytree(saved, home)
-        check = run(program, "check", config, "--for-java", release)
-        with server(["bash", "-c", JAVA, TESTS / "lib/common.sh", pom], home) as process:
-            works = serves(program, process, home / "log", "stat", "/node")
+        check = run(program, "check", server.config, "--for-java", release)
+
+        server.program = Program(("bash", "-c", JAVA, str(COMPAT / "lib/common.sh"), pom))
+        with server:
+            works = serves(program, server, "stat", "/node")
+
         is_right = works == (check.returncode < 2)
-        evidence = "" if is_right else f"\n{check.stdout}{(home / 'log').read_text()[-1500:]}"
+        evidence = "" if is_right else f"\n{check.stdout}{server.output()[-1500:]}"
         yield release, is_right, f"(Java {'serves' if works else 'fails'}){evidence}"
 
 

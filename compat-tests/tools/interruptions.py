@@ -1,47 +1,52 @@
-#!/usr/bin/env python3
 """Kills each command that changes state at random system calls, runs it again, and checks that nothing is lost.
 
 A first run under strace lists the calls. The seed chooses among them, and strace sends SIGKILL when the call begins.
+
+  INTERRUPTION_SEED    the seed (default 1)
+  INTERRUPTION_POINTS  the interruptions of each command (default 10); -1 for every call
 """
 
-import argparse
 import collections
 import contextlib
 import json
+import os
 import random
 import re
 import shutil
 import signal
 import subprocess
-import sys
 import tarfile
 import tempfile
-import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TESTS / "lib"), str(TESTS / "ensemble")]
+from harness import programs
+from harness.client import Client, mode, word
+from harness.scenarios import scenarios
+from harness.server import Server, wait_for
 
-import operations
-import zk
-from free_ports import free_ports
+from . import operations
 
+SEED = int(os.environ.get("INTERRUPTION_SEED", "1"))
+POINTS = int(os.environ.get("INTERRUPTION_POINTS", "10"))
 CALLS = "/^(rename|unlink|mkdir|rmdir|fsync|fdatasync|ftruncate|fchmod|p?write|send|recv)"
 Word = str | Path
 
 
 class Run:
-    """One scenario, whose commands run in `work`."""
+    """One scenario, whose commands run in `work`. Its standalone servers are of this `kind`."""
 
-    def __init__(self, options: argparse.Namespace, name: str, home: Path) -> None:
-        self.options, self.home, self.work = options, home, home / "work"
-        self.random = random.Random(f"{options.seed} {name}")
+    def __init__(self, kind: str, name: str, home: Path) -> None:
+        self.kind = kind
+        self.home = home
+        self.work = home / "work"
+        self.random = random.Random(f"{SEED} {name}")
         self.kills, self.point = 0, "before the first interruption"
         self.work.mkdir()
 
     def call(self, *words: Word, under: tuple[Word, ...] = ()) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([*under, self.options.program, *words], cwd=self.work, stdin=subprocess.DEVNULL,
+        return subprocess.run([*under, *programs.tool(), *words], cwd=self.work, stdin=subprocess.DEVNULL,
                               capture_output=True, text=True, timeout=150, check=False)
 
     def ok(self, *words: Word, done: str | None = None) -> str:
@@ -69,7 +74,7 @@ class Run:
             kills += result.returncode != 0
             self.point = f"{words} at {call} number {n}"
             yield
-            if kills == self.options.points:
+            if kills == POINTS:
                 break
         assert kills > 0, f"{words} was never interrupted"
         self.kills += kills
@@ -89,7 +94,7 @@ class Run:
     def unpack(self, case: str, name: str = "data") -> None:
         """Adds a data directory that Apache ZooKeeper has written."""
         (self.work / name / "version-2").mkdir(parents=True)
-        with tarfile.open(TESTS.parent / f"src/disk/testdata/golden/{case}.tar.gz") as archive:
+        with tarfile.open(programs.COMPAT / f"golden/{case}.tar.gz") as archive:
             for member in archive:
                 if "version-2/" in member.name and (file := archive.extractfile(member)):
                     (self.work / name / "version-2" / Path(member.name).name).write_bytes(file.read())
@@ -104,21 +109,14 @@ class Run:
         return found["zxid"], found["digest"]
 
     @contextlib.contextmanager
-    def server(self, *lines: str, java: bool = False) -> Iterator[int | None]:
+    def server(self, *lines: str) -> Iterator[int | None]:
         """The port of a standalone server, or None if it refuses to start."""
-        port, config = free_ports(1)[0], self.home / "zoo.cfg"
-        config.write_text("\n".join([f"clientPort={port}", "clientPortAddress=127.0.0.1", "admin.enableServer=false",
-                                     "preAllocSize=64", "maxClientCnxns=0", *lines]))
-        command = [TESTS / "lib/java-server"] if java else [self.options.program, "server"]
-        with open(self.home / "log", "wb") as log, subprocess.Popen([*command, config], stdout=log, stderr=log) as process:
-            try:
-                deadline = time.monotonic() + 120
-                while process.poll() is None and not zk.mode(port):
-                    assert time.monotonic() < deadline, "the server neither serves nor exits"
-                    time.sleep(0.05)
-                yield port if process.poll() is None else None
-            finally:
-                process.kill()
+        server = Server(programs.named(self.kind), self.home)
+        server.configure({"dataDir": None, "admin.enableServer": "false", "preAllocSize": 64, "maxClientCnxns": 0}, *lines)
+        server.log.unlink(missing_ok=True)
+        with server:
+            wait_for(lambda: not server.is_running or mode(server.port), 120, pause=0.05)
+            yield server.port if server.is_running else None
 
 
 def backup(run: Run) -> None:
@@ -147,9 +145,9 @@ def restore(run: Run) -> None:
     for _ in run.on_files(*command):
         # Before its first file is in place, a restore has not begun.
         if any(path.is_file() for name in ("new", "logs") for path in run.work.glob(f"{name}/version-2/*")):
-            with run.server(f"dataDir={run.work}/new", f"dataLogDir={run.work}/logs", java=run.options.java) as port:
+            with run.server(f"dataDir={run.work}/new", f"dataLogDir={run.work}/logs") as port:
                 if port:
-                    assert int(zk.word(port, "srvr").split("Zxid: ")[1].split()[0], 16) >= int(expected[0], 16)
+                    assert int(word(port, "srvr").split("Zxid: ")[1].split()[0], 16) >= int(expected[0], 16)
                 else:
                     assert "unfinished-restore" in (log := (run.home / "log").read_text()) or "has not finished" in log, log
                     assert run.call("doctor", "new", "--log-dir", "logs").returncode == 2
@@ -166,8 +164,8 @@ def replace(run: Run) -> None:
     for _ in run.on_files(*command):
         with tempfile.TemporaryDirectory(dir=run.home) as copy:
             shutil.copytree(run.work / "data", copy, dirs_exist_ok=True)
-            with run.server(f"dataDir={copy}", java=run.options.java) as port:
-                assert not port or zk.word(port, "srvr").split("Zxid: ")[1].split()[0] in (old[0], expected[0])
+            with run.server(f"dataDir={copy}") as port:
+                assert not port or word(port, "srvr").split("Zxid: ")[1].split()[0] in (old[0], expected[0])
         run.ok(*command)
         assert run.state("data") == expected and not before - collections.Counter(run.files().values())
 
@@ -213,9 +211,9 @@ def init(run: Run) -> None:
 
 
 def subtrees(run: Run) -> None:
-    with run.server(f"dataDir={run.home}/data", java=run.options.java) as port:
+    with run.server(f"dataDir={run.home}/data") as port:
         assert port
-        client = zk.Client(port, timeout_ms=60000, wait=60)
+        client = Client(port, timeout_ms=60000, wait=60)
         for path in "/app", "/app/queue", "/app/private", "/app/private/key":
             client.create(path, path.encode())
         for item in [client.create("/app/queue/i-", b"item", flags=2) for _ in range(400)][:-20]:
@@ -247,9 +245,8 @@ def subtrees(run: Run) -> None:
 
 
 def members(run: Run) -> None:
-    ensemble = operations.Ensemble(str(run.options.program), run.work)
-    writer = operations.Writer(ensemble)
-    server = ["--server", f"127.0.0.1:{ensemble.client[1]}", "--auth", operations.AUTH, *operations.PATIENT]
+    ensemble = operations.Operated()
+    server = ["--server", f"127.0.0.1:{ensemble.client(1)}", "--auth", operations.AUTH, *operations.PATIENT]
     add, remove = ["member", "add", *ensemble.joiner(4), *server], ["member", "remove", "4", "--if-exists", *server]
 
     def start_fourth() -> None:
@@ -259,54 +256,32 @@ def members(run: Run) -> None:
         ensemble.wait()
         ensemble.prepare_again(4)
         ensemble.start(4)
-        deadline = time.monotonic() + 120
-        while not zk.word(ensemble.client[4], "srvr"):
-            assert time.monotonic() < deadline, "server 4 does not start"
-            time.sleep(0.05)
+        wait_for(lambda: word(ensemble.client(4), "srvr"), 120, pause=0.05)
 
     def add_fourth() -> None:
         start_fourth()
         run.ok(*add)
 
-    try:
-        for n in 1, 2, 3:
-            ensemble.start(n)
-        writer.start()
+    with ensemble:
+        ensemble.start(1, 2, 3)
+        ensemble.writer.start()
         for prepare, command, voters in (start_fourth, add, [1, 2, 3, 4]), (add_fourth, remove, [1, 2, 3]):
             for _ in run.interrupted(prepare, *command):
                 run.ok(*command)
                 assert ensemble.voters() == voters
-        writer.done.set()
-        writer.join()
-        for n in 1, 2, 3:
-            client = zk.Client(ensemble.client[n], wait=60)
-            client.sync()
-            assert writer.acknowledged and set(writer.acknowledged) <= set(client.children("/"))
-    finally:
-        writer.done.set()
-        for n in list(ensemble.processes):
-            ensemble.stop(n, signal.SIGKILL)
+        operations.nothing_is_lost(ensemble)
 
 
-def main() -> None:
-    scenarios = {one.__name__: one for one in (backup, restore, replace, recover, purge, txnlog, init, subtrees, members)}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", type=lambda name: Path(shutil.which(name) or name).resolve())
-    parser.add_argument("--only", nargs="+", choices=scenarios, default=list(scenarios))
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--points", type=int, default=10, help="interruptions of each command; -1 for every call")
-    parser.add_argument("--java", action="store_true", help="the standalone servers are Apache ZooKeeper")
-    options = parser.parse_args()
-    for name in options.only:
-        with tempfile.TemporaryDirectory(prefix="oxkeeper-interruptions-") as home:
-            run = Run(options, name, Path(home))
-            try:
-                scenarios[name](run)
-            except Exception:
-                print(f"FAILED {name}, seed {options.seed}: {run.point}", flush=True)
-                raise
-            print(f"ok {name}: {run.kills} interruptions", flush=True)
+def interrupt(scenario: Callable[[Run], None], kind: str) -> str:
+    with tempfile.TemporaryDirectory(prefix="oxkeeper-interruptions-") as home:
+        run = Run(kind, scenario.__name__, Path(home))
+        try:
+            scenario(run)
+        except Exception as error:
+            error.add_note(f"seed {SEED}: {run.point}")
+            raise
+        return f"{run.kills} interruptions"
 
 
-if __name__ == "__main__":
-    main()
+BY_KIND = {"ox": [backup, restore, replace, recover, purge, txnlog, init, subtrees, members], "java": [restore, replace, subtrees]}
+test = scenarios([(f"{kind}-{one.__name__}", partial(interrupt, one), kind) for kind, group in BY_KIND.items() for one in group])

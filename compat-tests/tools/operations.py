@@ -1,13 +1,10 @@
-#!/usr/bin/env python3
 """Operates an ensemble of real processes with check, status, move-leader, member and log-level, under a writer that
-must lose nothing.
-
-    compat-tests/tools/operations.py PROGRAM           the members are Oxkeeper
-    compat-tests/tools/operations.py PROGRAM --java    they begin as Apache ZooKeeper, and are migrated
+must lose nothing. In the scenarios java-*, the members begin as Apache ZooKeeper and are migrated.
 """
 
-import argparse
 import base64
+import contextlib
+import functools
 import hashlib
 import itertools
 import json
@@ -17,66 +14,66 @@ import signal
 import socket
 import socketserver
 import subprocess
-import sys
-import tempfile
 import threading
-import traceback
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-TESTS = Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TESTS / "lib"), str(TESTS / "ensemble")]
-
-import zk
-from free_ports import free_ports
+import pytest
+from harness import programs
+from harness.client import Client, ZkError
+from harness.ensemble import Ensemble
+from harness.faults import paused
+from lib.free_ports import free_ports
 
 AUTH = "digest:super:secret"
 DIGEST = base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
 JAVA_FLAGS = "-XX:TieredStopAtLevel=1 -Djute.maxbuffer=2000000"
+SETTINGS = {
+    "tickTime": 1000,
+    "initLimit": 20,
+    "syncLimit": 20,
+    "preAllocSize": 64,
+    "admin.serverAddress": "127.0.0.1",
+    "reconfigEnabled": "true",
+    "DigestAuthenticationProvider.superDigest": f"super:{DIGEST}",
+}
 # On a loaded machine, a member can take longer than the default.
 PATIENT = ["--response-timeout", "5"]
 
 
-class Ensemble:
+class Operated(Ensemble):
     """Five servers on loopback, of which three are members at first. Their server lines have no client ports."""
 
-    def __init__(self, program: str, home: Path) -> None:
-        self.program, self.home = program, home
-        ports = iter(free_ports(20))
-        self.client, self.quorum, self.election, self.admin = ({n: next(ports) for n in range(1, 6)} for _ in range(4))
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.server_flags = JAVA_FLAGS
+    def __init__(self, kind: str = "ox") -> None:
+        super().__init__({1: kind, 2: kind, 3: kind, 4: "ox", 5: "ox"})
+        self.home = Path(self.folder)
+        self.admin = dict(zip(self.members, free_ports(5), strict=True))
+        self.environment["SERVER_JVMFLAGS"] = JAVA_FLAGS
         self.client_flags = ""
-        for n in range(1, 6):
-            (home / str(n)).mkdir()
-            self.config(n).write_text(
-                f"tickTime=1000\ninitLimit=20\nsyncLimit=20\npreAllocSize=64\ndataDir={home}/{n}/data\n"
-                f"clientPort={self.client[n]}\nclientPortAddress=127.0.0.1\nadmin.serverAddress=127.0.0.1\n"
-                f"admin.serverPort={self.admin[n]}\nreconfigEnabled=true\nDigestAuthenticationProvider.superDigest=super:{DIGEST}\n"
-                + "".join(f"server.{m}={self.line(m)}\n" for m in (1, 2, 3)))
-        for n in (1, 2, 3):
-            self.run(0, "init", str(home / str(n) / "data"), "--myid", str(n))
+        self.writer = Writer(self)
+        self.passed: list[Step] = []
+        self.has_failed = False
 
-    def config(self, n: int) -> Path:
-        return self.home / str(n) / "zoo.cfg"
+        for n, member in self.members.items():
+            member.configure({**SETTINGS, "admin.serverPort": self.admin[n]}, *(f"server.{m}={self.line(m)}" for m in (1, 2, 3)))
+            shutil.rmtree(member.data)
+        for n in (1, 2, 3):
+            self.run(0, "init", str(self.members[n].data), "--myid", str(n))
+
+    def end(self) -> None:
+        self.writer.done.set()
+        super().end()
 
     def line(self, n: int) -> str:
-        return f"127.0.0.1:{self.quorum[n]}:{self.election[n]}"
+        return self.members[n].peer_address()
 
     def joiner(self, n: int) -> list[str]:
-        return [str(n), f"{self.line(n)};127.0.0.1:{self.client[n]}"]
+        return [str(n), f"{self.line(n)};127.0.0.1:{self.client(n)}"]
 
-    def start(self, n: int, java: bool = False) -> None:
-        command = [str(TESTS / "lib" / "java-server")] if java else [self.program, "server"]
-        environment = os.environ | {"SERVER_JVMFLAGS": self.server_flags}
-        with open(self.home / str(n) / "log", "ab") as log:
-            self.processes[n] = subprocess.Popen([*command, self.config(n)], stdout=log, stderr=log, env=environment)
-
-    def stop(self, n: int, how: signal.Signals = signal.SIGTERM) -> None:
-        self.processes[n].send_signal(how)
-        self.processes.pop(n).wait()
+    def stop(self, n: int) -> None:
+        self.kill(n, signal.SIGTERM)
 
     def prepare_again(self, n: int) -> None:
         """Empties a server that has been a member, and writes its configuration."""
@@ -84,14 +81,14 @@ class Ensemble:
         self.at(1, 0, "member", "prepare", *self.joiner(n), str(self.config(n)))
 
     def run(self, code: int, *arguments: str) -> str:
-        result = subprocess.run([self.program, *arguments], capture_output=True, text=True, timeout=150, check=False,
+        result = subprocess.run([*programs.tool(), *arguments], capture_output=True, text=True, timeout=150, check=False,
                                 env=os.environ | {"CLIENT_JVMFLAGS": self.client_flags})
         output = result.stdout + result.stderr
         assert result.returncode == code, f"{arguments}: exit code {result.returncode}, expected {code}:\n{output}"
         return result.stdout if "--json" in arguments else output
 
     def at(self, n: int, code: int, *arguments: str) -> str:
-        return self.run(code, *arguments, "--server", f"127.0.0.1:{self.client[n]}", *PATIENT)
+        return self.run(code, *arguments, "--server", f"127.0.0.1:{self.client(n)}", *PATIENT)
 
     def status(self, n: int, code: int = 0, *arguments: str) -> dict[str, Any]:
         status: dict[str, Any] = json.loads(self.at(n, code, "status", "--json", *arguments))
@@ -111,7 +108,7 @@ class Ensemble:
 class Writer(threading.Thread):
     """Creates znodes through any of the first three members, and remembers the acknowledged ones."""
 
-    def __init__(self, ensemble: Ensemble) -> None:
+    def __init__(self, ensemble: Operated) -> None:
         super().__init__(daemon=True)
         self.ensemble, self.done = ensemble, threading.Event()
         self.acknowledged: list[str] = []
@@ -121,25 +118,24 @@ class Writer(threading.Thread):
         while not self.done.wait(0.05):
             number += 1
             try:
-                client = zk.Client(self.ensemble.client[number % 3 + 1], wait=2)
+                client = Client(self.ensemble.client(number % 3 + 1), wait=2)
                 while not self.done.wait(0.02):
                     number += 1
                     client.create(f"/w{number}")
                     self.acknowledged.append(f"w{number}")
-            except (OSError, EOFError, zk.ZkError):
+            except (OSError, ZkError):
                 continue
 
 
-def hung_java_leader(ensemble: Ensemble) -> None:
+def hung_java_leader(ensemble: Operated) -> None:
     """A follower can open no session then, and status does not wait for one longer than for a member."""
     leader = ensemble.wait()["leader"]
-    ensemble.processes[leader].send_signal(signal.SIGSTOP)
-    output = ensemble.run(2, "status", "--server", f"127.0.0.1:{ensemble.client[leader % 3 + 1]}", "--response-timeout", "2")
-    ensemble.processes[leader].send_signal(signal.SIGCONT)
+    with paused(ensemble.members[leader]):
+        output = ensemble.run(2, "status", "--server", f"127.0.0.1:{ensemble.client(leader % 3 + 1)}", "--response-timeout", "2")
     assert "within 2s" in output and "the leader may hang" in output, output
 
 
-def change_under_java_leader(ensemble: Ensemble) -> None:
+def change_under_java_leader(ensemble: Operated) -> None:
     ensemble.wait()
     add = ["member", "add", *ensemble.joiner(4)]
     ensemble.prepare_again(4)
@@ -155,7 +151,7 @@ def change_under_java_leader(ensemble: Ensemble) -> None:
     assert ensemble.voters() == [1, 2, 3]
 
 
-def migrate(ensemble: Ensemble) -> None:
+def migrate(ensemble: Operated) -> None:
     assert {member["implementation"] for member in ensemble.wait()["members"]} == {"zookeeper"}
     assert "restart server" in ensemble.at(1, 1, "move-leader")
     for n in (1, 2, 3):
@@ -164,11 +160,12 @@ def migrate(ensemble: Ensemble) -> None:
         assert "the data loads" in ensemble.run(0, "check", config, "-Djute.maxbuffer=2000000")
         ensemble.status(n, 0, "--wait", "--can-stop", str(n))
         ensemble.stop(n)
+        ensemble.kinds[n] = "ox"
         ensemble.start(n)
         assert ensemble.wait(n % 3 + 1)["members"][n - 1]["implementation"] == "oxkeeper"
 
 
-def roll(ensemble: Ensemble) -> None:
+def roll(ensemble: Operated) -> None:
     for n in (1, 2, 3):
         ensemble.status(n, 0, "--wait", "--can-stop", str(n))
         assert "the data loads" in ensemble.run(0, "check", str(ensemble.config(n)))
@@ -177,25 +174,25 @@ def roll(ensemble: Ensemble) -> None:
     assert ensemble.wait()["failures_tolerated"] == 1
 
 
-def move_leader(ensemble: Ensemble) -> None:
+def move_leader(ensemble: Operated) -> None:
     assert "not a member" in ensemble.at(1, 2, "move-leader", "9")
     for n in (2, 2, 1):
         ensemble.at(3, 0, "move-leader", str(n))
         assert ensemble.wait()["leader"] == n
 
 
-def log_level(ensemble: Ensemble) -> None:
+def log_level(ensemble: Operated) -> None:
     assert "expected a level" in ensemble.at(1, 2, "log-level", "debgu")
     assert ensemble.at(1, 0, "log-level", "warn", "--all").count("warn") == 3
     assert ensemble.at(2, 0, "log-level").split()[-1] == "warn"
-    ensemble.run(0, "cli", "-server", f"127.0.0.1:{ensemble.client[1]}", "setAcl", "/", "world:anyone:crwd")
+    ensemble.run(0, "cli", "-server", f"127.0.0.1:{ensemble.client(1)}", "setAcl", "/", "world:anyone:crwd")
     assert "--auth" in ensemble.at(1, 1, "log-level", "reset")
     assert ensemble.at(1, 0, "log-level", "reset", "--all", "--auth", AUTH).count("info") == 3
 
 
-def load_balancer(ensemble: Ensemble) -> None:
+def load_balancer(ensemble: Operated) -> None:
     """Each connection goes to the next member. The whitelist lacks otop, so top needs that member's admin server."""
-    ports = itertools.cycle(ensemble.client[n] for n in (1, 2, 3))
+    ports = itertools.cycle(ensemble.client(n) for n in (1, 2, 3))
 
     class Forward(socketserver.BaseRequestHandler):
         def handle(self) -> None:
@@ -212,7 +209,7 @@ def load_balancer(ensemble: Ensemble) -> None:
         balancer.shutdown()
 
 
-def hidden_members(ensemble: Ensemble) -> None:
+def hidden_members(ensemble: Operated) -> None:
     """Without their configuration files, the client ports of the other members cannot be found."""
     leader = ensemble.wait()["leader"]
     for n in (1, 2, 3):
@@ -221,19 +218,19 @@ def hidden_members(ensemble: Ensemble) -> None:
         status = ensemble.status(n, 0, "--wait", "--timeout", "60", "--can-stop", str(n))
         assert status["leader"] == leader and sum(member["address"] is None for member in status["members"]) == 2, status
     stopped, other = (n for n in (1, 2, 3) if n != leader)
-    ensemble.stop(stopped, signal.SIGKILL)
+    ensemble.kill(stopped)
     ensemble.status(other, 1, "--can-stop", str(other))
     for n in (1, 2, 3):
         (ensemble.home / f"hidden{n}").rename(ensemble.config(n))
     ensemble.start(stopped)
 
 
-def dead_member(ensemble: Ensemble) -> None:
+def dead_member(ensemble: Operated) -> None:
     leader = ensemble.wait()["leader"]
     dead, other = (n for n in (1, 2, 3) if n != leader)
     ensemble.processes[dead].send_signal(signal.SIGSTOP)
     assert ensemble.status(other, 1)["members"][dead - 1]["state"] == "down"
-    ensemble.stop(dead, signal.SIGKILL)
+    ensemble.kill(dead)
     assert ensemble.status(other, 1, "--can-stop", str(other))["failures_tolerated"] == 0
     assert "no quorum" in ensemble.at(other, 1, "member", "remove", str(other), "--auth", AUTH)
     assert json.loads(ensemble.page(other, "/api/ensemble"))["status"]["health"] == "degraded"
@@ -245,7 +242,7 @@ def dead_member(ensemble: Ensemble) -> None:
     ensemble.wait()
 
 
-def grow(ensemble: Ensemble) -> None:
+def grow(ensemble: Operated) -> None:
     for n in (4, 5):
         add = ["member", "add", *ensemble.joiner(n)]
         assert "Start server" in ensemble.at(1, 2, *add, "--dry-run")
@@ -266,7 +263,7 @@ def grow(ensemble: Ensemble) -> None:
     assert (ensemble.voters(), ensemble.wait()["failures_tolerated"]) == ([1, 2, 3, 4, 5], 2)
 
 
-def shrink(ensemble: Ensemble) -> None:
+def shrink(ensemble: Operated) -> None:
     ensemble.at(1, 0, "move-leader", "5", "--auth", AUTH)
     for n in (5, 4):
         ensemble.at(n, 0, "member", "remove", str(n), "--auth", AUTH)
@@ -276,25 +273,26 @@ def shrink(ensemble: Ensemble) -> None:
     assert ensemble.voters() == [1, 2, 3]
 
 
-def change_with_sasl(ensemble: Ensemble) -> None:
+def change_with_sasl(ensemble: Operated) -> None:
     """Where clients must authenticate, the status report is brief. Without any, a new member must be told to identify itself."""
     jaas, module = ensemble.home / "jaas.conf", "org.apache.zookeeper.server.auth.DigestLoginModule required"
     jaas.write_text(f'Server {{ {module} user_admin="secret"; }};\nClient {{ {module} username="admin" password="secret"; }};\n')
     login = f"-Djava.security.auth.login.config={jaas}"
-    ensemble.server_flags += (f" {login} -Dzookeeper.sessionRequireClientSASLAuth=true -Dzookeeper.superUser=admin"
-                              " -Dzookeeper.authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
+    ensemble.environment["SERVER_JVMFLAGS"] += (
+        f" {login} -Dzookeeper.sessionRequireClientSASLAuth=true -Dzookeeper.superUser=admin"
+        " -Dzookeeper.authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
     for n in (1, 2, 3):
         ensemble.stop(n)
         ensemble.start(n)
     ensemble.client_flags = login
     assert {member["implementation"] for member in ensemble.wait()["members"]} == {"oxkeeper"}
-    brief = ensemble.run(0, "4lw", "127.0.0.1", str(ensemble.client[1]), "srvr+")
+    brief = ensemble.run(0, "4lw", "127.0.0.1", str(ensemble.client(1)), "srvr+")
     assert "Mode: " in brief and not any(secret in brief for secret in ("server.", "digests", "free_bytes")), brief
     assert "--auth" in ensemble.at(1, 1, "log-level", "off", "--auth", "digest:no:body")
     for level in ("off", "reset"):
         ensemble.at(1, 0, "log-level", level, "--auth", AUTH)
-    assert 'arguments="off" caller="super,digest:super,ip:127.0.0.1"' in (ensemble.home / "1/log").read_text()
-    ensemble.server_flags += " -Dzookeeper.statusReport.enabled=false"
+    assert 'arguments="off" caller="super,digest:super,ip:127.0.0.1"' in ensemble.log(1)
+    ensemble.environment["SERVER_JVMFLAGS"] += " -Dzookeeper.statusReport.enabled=false"
     add = ["member", "add", *ensemble.joiner(4)]
     ensemble.prepare_again(4)
     ensemble.start(4)
@@ -304,9 +302,9 @@ def change_with_sasl(ensemble: Ensemble) -> None:
     assert "member prepare again" in ensemble.run(2, "check", str(ensemble.config(4)))
     assert "holds data" in ensemble.at(1, 1, "member", "prepare", *ensemble.joiner(5), str(ensemble.config(4)))
     ensemble.at(1, 0, "member", "prepare", *ensemble.joiner(4), str(ensemble.config(4)))
-    ensemble.server_flags += " -Dzookeeper.4lw.commands.whitelist=srvr,conf"
+    ensemble.environment["SERVER_JVMFLAGS"] += " -Dzookeeper.4lw.commands.whitelist=srvr,conf"
     ensemble.start(4)
-    wrong_port = f"127.0.0.1:{ensemble.quorum[5]}:{ensemble.election[4]};127.0.0.1:{ensemble.client[4]}"
+    wrong_port = f"127.0.0.1:{ensemble.ports[5][1]}:{ensemble.ports[4][2]};127.0.0.1:{ensemble.client(4)}"
     assert "has the ports" in ensemble.at(1, 2, "member", "add", "4", wrong_port)
     ensemble.client_flags = ""
     ensemble.at(1, 2, *add)
@@ -316,7 +314,7 @@ def change_with_sasl(ensemble: Ensemble) -> None:
     ensemble.at(1, 0, "member", "remove", "4")
 
 
-def refusals(ensemble: Ensemble) -> None:
+def refusals(ensemble: Operated) -> None:
     """What a start refuses, check and doctor refuse too, and they create no file."""
     home = ensemble.home / "refused"
     (home / "damaged/version-2").mkdir(parents=True)
@@ -346,54 +344,55 @@ def refusals(ensemble: Ensemble) -> None:
             files = sorted(home.rglob("*"))
             for command in ("check", "doctor", "server"):
                 assert sorted(home.rglob("*")) == files, f"a file was created for {lines} {flags}"
-                result = subprocess.run([ensemble.program, command, config], capture_output=True, text=True, timeout=60,
+                result = subprocess.run([*programs.tool(), command, config], capture_output=True, text=True, timeout=60,
                                         check=False, env=os.environ | {"SERVER_JVMFLAGS": flags})
                 assert result.returncode >= (1 if command == "server" else 2), f"{command} accepts {lines} {flags}"
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program")
-    parser.add_argument("--java", action="store_true")
-    options = parser.parse_args()
-    passed = 0
-    with tempfile.TemporaryDirectory(prefix="oxkeeper-operations-") as home:
-        ensemble = Ensemble(options.program, Path(home))
-        writer = Writer(ensemble)
+def nothing_is_lost(ensemble: Operated) -> None:
+    ensemble.writer.done.set()
+    ensemble.writer.join()
+    ensemble.wait()
 
-        def nothing_is_lost(ensemble: Ensemble) -> None:
-            writer.done.set()
-            writer.join()
-            ensemble.wait()
-            for n in (1, 2, 3):
-                client = zk.Client(ensemble.client[n], wait=30)
-                client.sync()
-                assert writer.acknowledged and set(writer.acknowledged) <= set(client.children("/")), f"server.{n} lacks writes"
-
-        steps: list[Callable[[Ensemble], None]] = [refusals]
-        if options.java:
-            steps = [hung_java_leader, change_under_java_leader, migrate]
-        steps += [roll, move_leader, log_level, load_balancer, hidden_members, dead_member, grow, shrink, nothing_is_lost, change_with_sasl]
-        try:
-            for n in (1, 2, 3):
-                ensemble.start(n, options.java)
-            ensemble.wait()
-            writer.start()
-            for step in steps:
-                step(ensemble)
-                passed += 1
-                print(f"PASS operations/{step.__name__}", flush=True)
-        except (AssertionError, OSError, subprocess.TimeoutExpired):
-            print(f"FAIL operations/{steps[passed].__name__}\n{traceback.format_exc()}")
-            for log in sorted(Path(home).glob("*/log")):
-                print(f"--- {log}", *log.read_text().splitlines()[-8:], sep="\n")
-        finally:
-            for n in list(ensemble.processes):
-                ensemble.stop(n, signal.SIGKILL)
-    failed = int(passed < len(steps))
-    print(f"{passed} passed, {failed} failed, {len(steps) - passed - failed} skipped")
-    return failed
+    acknowledged = set(ensemble.writer.acknowledged)
+    for n in (1, 2, 3):
+        client = Client(ensemble.client(n), wait=60)
+        client.sync()
+        assert acknowledged and acknowledged <= set(client.children("/")), f"server.{n} lacks writes"
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+Step = Callable[[Operated], None]
+COMMON = [roll, move_leader, log_level, load_balancer, hidden_members, dead_member, grow, shrink, nothing_is_lost, change_with_sasl]
+STEPS = {"ox": [refusals, *COMMON], "java": [hung_java_leader, change_under_java_leader, migrate, *COMMON]}
+
+
+@pytest.fixture(scope="module")
+def started() -> Iterator[Callable[[str], Operated]]:
+    @functools.cache
+    def start(kind: str) -> Operated:
+        ensemble = stack.enter_context(Operated(kind))
+        ensemble.start(1, 2, 3)
+        ensemble.wait()
+        ensemble.writer.start()
+        return ensemble
+
+    with contextlib.ExitStack() as stack:
+        yield start
+
+
+@pytest.mark.parametrize(("kind", "step"), [(kind, step) for kind, steps in STEPS.items() for step in steps])
+def test(started: Callable[[str], Operated], kind: str, step: Step) -> None:
+    """Each step builds on the earlier ones, so those that were not selected run first."""
+    ensemble = started(kind)
+    if ensemble.has_failed:
+        pytest.skip("an earlier step has failed")
+
+    try:
+        while step not in ensemble.passed:
+            due = STEPS[kind][len(ensemble.passed)]
+            due(ensemble)
+            ensemble.passed.append(due)
+    except BaseException:
+        ensemble.has_failed = True
+        print(*map(ensemble.tail, ensemble.members))
+        raise

@@ -59,6 +59,10 @@ need_image_base() {
 install_required() {
     has ps || packages procps || return 1
     case "$1" in
+        lint | ensemble* | kerberos | hostile | operations* | migration | kafka-ensemble | clients | hbase-kerberos | runbooks | live | \
+            chdb | interruptions | partial-failures | upgrade | saturation) need_venv && pytest_program >/dev/null || return 1 ;;
+    esac
+    case "$1" in
         lint | workflow) need_venv && { has git || packages git; } && linters >/dev/null ;;
         deny) need_venv && cargo_deny >/dev/null ;;
         admin | zkcli | java-matrix | kerberos | differential* | kill9 | campaigns | operations-java | kafka | hbase) need_java ;;
@@ -69,7 +73,7 @@ install_required() {
         pauses) need_java curator kafka ;;
         live) need_java curator && need_openssl ;;
         calm) need_java && need_ip && { has cc || packages build-essential; } ;;
-        chdb) need_java && need_venv ;;
+        chdb) need_java ;;
         kazoo) need_java && need_kazoo ;;
         test-server) need_java junit && need_kazoo ;;
         migration) need_java curator && need_kazoo ;;

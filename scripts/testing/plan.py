@@ -35,8 +35,9 @@ FAST = [
     Step("deny", ("install",), load=0.2),
     Step("rust", ("build-tests",), load=1, uses_cargo=True),
     cargo("clippy"),
-    cargo("seeds"),
     cargo("doc"),
+    # The last step that uses Cargo must be able to use all cores.
+    cargo("seeds"),
     scenario("kazoo", 0.2),
     scenario("ensemble", 0.8),
     scenario("curator", 0.2),
@@ -75,6 +76,7 @@ SLOW = [
         "saturation", "kubernetes", "docs-secured", "for-java", "hbase-kerberos", "interruptions", "runbooks", "chdb",
         "calm", "pauses", "guest", "live",
     )),
+    Step("embedded", ("build-tests",), ALONE),
     Step("simulation", ("toolchain",), ALONE),
     Step("fuzz", ("toolchain",), ALONE),
 ]

@@ -15,7 +15,6 @@ BUILD=(--locked --profile "$PROFILE" --features "${OXKEEPER_TEST_FEATURES:-}")
 TARGET="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
 BUILT="$TARGET/${PROFILE/#dev/debug}"
 GIVEN_SERVER="${SERVER_CMD:-}"
-JAVA_SERVER="$PWD/compat-tests/lib/java-server"
 export SERVER_CMD="${GIVEN_SERVER:-$BUILT/oxkeeper server}"
 # The scenarios would otherwise call Cargo, and wait for the step that holds its lock.
 export DIFFERENTIAL_PROGRAM="$BUILT/examples/differential" CAMPAIGN_PROGRAM="$BUILT/examples/campaign"
@@ -25,11 +24,27 @@ only_oxkeeper() { [[ $SERVER_CMD == *oxkeeper\ server ]] || skip_step "${SERVER_
 # is_chosen REGEX: whether the run has such a step.
 is_chosen() { [[ " ${CHOSEN[*]} " =~ \ ($1)\  ]]; }
 
+# scenarios [-OPTION | PATH | FILE:NAME,NAME]...: runs pytest, with paths below compat-tests.
+scenarios() {
+    local argument names name arguments=()
+    for argument in "$@"; do
+        case "$argument" in
+            -*) arguments+=("$argument") ;;
+            *:*)
+                IFS=, read -ra names <<<"${argument#*:}"
+                for name in "${names[@]}"; do arguments+=("compat-tests/${argument%%:*}.py::test[$name]"); done ;;
+            *) arguments+=("compat-tests/$argument") ;;
+        esac
+    done
+    "$(pytest_program)" "${arguments[@]}"
+}
+side_by_side() { scenarios --numprocesses="${ENSEMBLE_JOBS:-2}" --maxschedchunk=1 "$@"; }
+
 # ---- preparation -------------------------------------------------------------------------------
 
 needs_build() { [ -z "$GIVEN_SERVER" ] || is_chosen 'differential|differential-long|kill9|campaigns'; }
 step_toolchain() {
-    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|macos|package|formats|crate|docker|guest|upgrade|runbooks|saturation|simulation|fuzz'; then
+    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|macos|package|formats|crate|docker|guest|upgrade|runbooks|saturation|embedded|simulation|fuzz'; then
         need_rust
     fi
 }
@@ -47,7 +62,7 @@ step_build-tests() { cargo test "${BUILD[@]}" --no-run; }
 
 # ---- the source code ---------------------------------------------------------------------------
 
-step_fmt() { cargo fmt --check; }
+step_fmt() { cargo fmt --check && cargo fmt --check --manifest-path compat-tests/stress/fleet/client/Cargo.toml; }
 step_clippy() {
     cargo clippy "${BUILD[@]}" --all-targets -- -D warnings || return 1
     # The fuzz targets are a package of their own. A check links nothing, so an empty archive saves compiling its C libraries.
@@ -57,9 +72,9 @@ step_clippy() {
         cargo check --locked --examples --manifest-path compat-tests/stress/fuzz/Cargo.toml
 }
 step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --features internal-docs --no-deps --lib; }
+# Collecting imports every scenario, also those that only --full runs.
 step_lint() {
-    scripts/version --check && scripts/lint && python3 -B compat-tests/lib/runner_test.py &&
-        (cd compat-tests && python3 -B -m unittest harness.session_test stress.calm.judge_test)
+    scripts/version --check && scripts/lint && scenarios --collect-only --quiet . && scenarios lib harness stress/calm
 }
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast; }
 step_seeds() {
@@ -71,6 +86,7 @@ step_simulation() {
         scripts/simulate --mode mild --model --seeds 10000 --from "${SIMULATION_FROM:-0}" --threads "$(nproc)" &&
         scripts/simulate --mutants --threads "$(nproc)" && scripts/simulate --sequences 3
 }
+step_embedded() { EMBEDDED_CYCLES=100 cargo test "${BUILD[@]}" --test integration embedded::; }
 step_fuzz() { scripts/fuzz; }
 # The tool treats a hidden item as removed, so the current code shows its internal modules. No release needs its own OpenSSL here.
 # With --release-type minor it rejects every break, even if the major version has changed.
@@ -103,21 +119,21 @@ step_deny() {
 # ---- servers and clients -----------------------------------------------------------------------
 
 step_interface() { only_oxkeeper; compat-tests/release/interface/check.py "${SERVER_CMD% server}"; }
-step_operations() { only_oxkeeper; compat-tests/tools/operations.py "${SERVER_CMD% server}"; }
+step_operations() { only_oxkeeper; scenarios tools/operations.py '-k [ox-'; }
 step_hosts() { only_oxkeeper; compat-tests/release/hosts.py "${SERVER_CMD% server}"; }
-step_operations-java() { only_oxkeeper; compat-tests/tools/operations.py "${SERVER_CMD% server}" --java; }
+step_operations-java() { only_oxkeeper; scenarios tools/operations.py '-k [java-'; }
 step_test-server() { only_oxkeeper; compat-tests/run test-server; }
 step_top() { only_oxkeeper; compat-tests/tools/top/picture --check "${SERVER_CMD% server}"; }
 step_tls() { compat-tests/run tls openssl-conf; }
 step_kerberos() {
-    compat-tests/run kerberos && compat-tests/ensemble/tickets.py "$SERVER_CMD" "$JAVA_SERVER" \
-        ox-leads-kerberos java-leads-kerberos ox-kdc-is-away ox-kdc-trickles ox-keys-change ox-strangers-with-tickets
+    compat-tests/run kerberos &&
+        scenarios ensemble/tickets:ox-leads-kerberos,java-leads-kerberos,ox-kdc-is-away,ox-kdc-trickles,ox-keys-change,ox-strangers-with-tickets
 }
 step_systems() { compat-tests/run pulsar hadoop solr clickhouse helix storm; }
 step_differential() { compat-tests/stress/differential/run --ops 20000; }
 step_differential-long() { compat-tests/stress/differential/run --ops 1000000; }
-step_hostile() { HOSTILE_CONNECTIONS="${HOSTILE_CONNECTIONS:-3000}" compat-tests/run hostile; }
-ensembles() { compat-tests/ensemble/parallel.py "$SERVER_CMD" "$JAVA_SERVER" "$@"; }
+step_hostile() { HOSTILE_CONNECTIONS="${HOSTILE_CONNECTIONS:-3000}" scenarios stress/hostile; }
+ensembles() { side_by_side "${@/#/ensemble/}"; }
 # The scenarios that take long and repeat what the simulator or another step proves run only in ensemble-long.
 step_ensemble() {
     ensembles scenario:ox-members,ox-leader-stops,mixed-leader-stops,ox-everybody-dies,ox-empty-member \
@@ -133,18 +149,18 @@ step_ensemble() {
         disks:ox-disk-of-the-leader-hangs,ox-copy-does-not-fit \
         secure:ox-leads-tls-and-sasl,java-leads-tls,ox-certificates-are-renewed \
         healing:ox-damaged-log-snapshot-epoch,ox-wiped-and-lagging,ox-lost-quorum \
-        answers peers failover
+        {answers,peers,failover}.py
 }
-step_ensemble-long() { ensembles scenario reconfig sessions mixed folders healing disks addresses peers secure tickets answers failover pipelined long_requests; }
+step_ensemble-long() { ensembles {scenario,reconfig,sessions,mixed,folders,healing,disks,addresses,peers,secure,tickets,answers,failover,pipelined,long_requests}.py; }
 step_runbooks() {
     local release
-    release="$(compat-tests/stress/partial/programs.sh release)" && RELEASE_PROGRAM="${release% server}" ensembles runbooks histories &&
+    release="$(compat-tests/stress/partial/programs.sh release)" && RELEASE_PROGRAM="${release% server}" ensembles {runbooks,histories}.py &&
         compat-tests/ensemble/sequences.py "${SERVER_CMD% server}"
 }
-step_migration() { compat-tests/ensemble/clients.sh migration leader-changes; }
-step_kafka-ensemble() { compat-tests/ensemble/clients.sh kafka-leader-changes; }
+step_migration() { scenarios ensemble/clients:migration,leader-changes; }
+step_kafka-ensemble() { scenarios ensemble/clients:kafka-leader-changes; }
 step_clients() {
-    compat-tests/ensemble/clients.sh systems-leader-changes kafka-flow kafka-secure-flow kafka-migration kafka-members-die hbase-members-die
+    scenarios ensemble/clients:systems-leader-changes,kafka-flow,kafka-secure-flow,kafka-migration,kafka-members-die,hbase-members-die
 }
 step_kill9() { scripts/campaign kill9 --rounds 10 --java-every 5; }
 step_campaigns() {
@@ -157,13 +173,13 @@ step_campaigns() {
 }
 step_faults() { scripts/campaign faults --minutes 4 --linearizable-reads; }
 step_calm() { only_oxkeeper; scripts/campaign calm --seed "${CALM_FROM:-0}" --plans "${CALM_PLANS:-26}"; }
-step_live() { only_oxkeeper; PYTHONPATH=compat-tests python3 -B -m unittest -v features.live.{reload,session,certificate}_test; }
-step_partial-failures() { compat-tests/stress/partial/run.sh kafka curator; }
+step_live() { only_oxkeeper; scenarios features/live; }
+step_partial-failures() { side_by_side stress/partial '-k kafka or curator'; }
 step_upgrade() {
     local release
-    for release in "${RELEASES[@]:1}"; do RELEASE="${release:0:7}" compat-tests/stress/partial/run.sh rolling-upgrade || return 1; done
+    for release in "${RELEASES[@]:1}"; do RELEASE="${release:0:7}" scenarios stress/partial/checks:rolling-upgrade || return 1; done
 }
-step_saturation() { compat-tests/stress/partial/run.sh saturation; }
+step_saturation() { scenarios stress/partial/checks:saturation; }
 
 # ---- the release -------------------------------------------------------------------------------
 
@@ -195,13 +211,9 @@ step_helm() { compat-tests/release/helm/run.sh; }
 step_kubernetes() { compat-tests/release/kubernetes/run.sh; }
 step_docs-secured() { compat-tests/release/docs/run.sh secured; }
 step_for-java() { only_oxkeeper; compat-tests/tools/for_java.py "${SERVER_CMD% server}"; }
-step_chdb() { only_oxkeeper; compat-tests/systems/chdb/run.sh; }
-step_hbase-kerberos() { compat-tests/ensemble/clients.sh hbase-kerberos; }
-step_interruptions() {
-    only_oxkeeper
-    compat-tests/tools/interruptions.py "${SERVER_CMD% server}" &&
-        compat-tests/tools/interruptions.py "${SERVER_CMD% server}" --java --only restore replace subtrees
-}
+step_chdb() { only_oxkeeper; scenarios systems/chdb; }
+step_hbase-kerberos() { scenarios ensemble/clients:hbase-kerberos; }
+step_interruptions() { only_oxkeeper; scenarios tools/interruptions.py; }
 
 # The lock keeps two steps from running apt or Maven at the same time.
 {

@@ -11,38 +11,33 @@ the recorded ensemble had by chance must not be in the files.
 import os
 import shutil
 import struct
-import subprocess
 import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
-from zk import Client, ZkError, mode, text, word  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
+from harness.client import Client, ZkError, mode, text  # noqa: E402
+from harness.programs import Program  # noqa: E402
+from harness.server import Server, wait_for  # noqa: E402
+from lib.free_ports import free_ports  # noqa: E402
 
 JAVA, ANSWERS, FILES = os.path.abspath(sys.argv[1]), sys.argv[2], sys.argv[3]
 SUPER = "super:pw"
 SUPER_DIGEST = "super:0bX78nEegDzJM3ju0iLBEJdWzjg="
 
 
-def ports(count):
-    free = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib", "free_ports.py")
-    first = int(subprocess.check_output([sys.executable, free, str(count)], text=True).split()[0])
-    return list(range(first, first + count))
-
-
-class Ensemble:
+class Recorded:
     """`members` are started; `listed` maps each to the members its own zoo.cfg lists."""
 
     def __init__(self, ids, extra=(), static_client=False, lines=None, listed=None):
         self.folder = tempfile.mkdtemp(prefix="record-")
-        all_ports = ports(4 * 9)
+        all_ports = free_ports(4 * 9)
         self.ports = {id: all_ports[4 * at:4 * at + 4] for at, id in enumerate(range(1, 10))}
-        self.ids, self.processes, self.configs = list(ids), {}, {}
+        self.ids, self.members, self.configs = list(ids), {}, {}
         for id in self.ids:
             home = f"{self.folder}/{id}"
-            os.makedirs(f"{home}/data")
-            with open(f"{home}/data/myid", "w") as file:
-                file.write(f"{id}\n")
+            self.members[id] = Server(Program((JAVA,)), home)
+            self.members[id].write_myid(id)
             config = ["# a comment", f"dataDir={home}/data", "tickTime=500", "initLimit=20", "syncLimit=6",
                       "admin.enableServer=false", "4lw.commands.whitelist=*", "preAllocSize=64",
                       f"DigestAuthenticationProvider.superDigest={SUPER_DIGEST}", *extra]
@@ -71,29 +66,15 @@ class Ensemble:
                 words = words.replace(str(port), f"1{id}00{at + 1}")
         return words.replace(self.folder, "/zk")
 
-    def start(self, *ids):
-        for id in ids or self.ids:
-            home = f"{self.folder}/{id}"
-            log = open(f"{home}/log", "a")
-            self.processes[id] = subprocess.Popen([JAVA, f"{home}/zoo.cfg"], stdout=log, stderr=log, cwd=home)
+    def start(self):
+        for member in self.members.values():
+            member.start()
 
-    def wait(self, *ids, patience=60):
-        end = time.time() + patience
-        while time.time() < end:
-            modes = [mode(self.ports[id][0]) for id in ids or self.processes]
-            if all(modes):
-                return
-            time.sleep(0.2)
-        raise AssertionError(f"not serving: {self.folder} {modes}")
+    def wait(self):
+        wait_for(lambda: all(mode(self.ports[id][0]) for id in self.ids), 60, 0.2)
 
-    def leader(self, patience=60):
-        end = time.time() + patience
-        while time.time() < end:
-            for id in self.processes:
-                if mode(self.ports[id][0]) == "leader":
-                    return id
-            time.sleep(0.2)
-        raise AssertionError("no leader")
+    def leader(self):
+        return wait_for(lambda: [id for id in self.ids if mode(self.ports[id][0]) == "leader"], 60, 0.2)[0]
 
     def client(self, id, admin=True):
         client = Client(self.ports[id][0], timeout_ms=10000, wait=15)
@@ -102,18 +83,13 @@ class Ensemble:
         return client
 
     def end(self):
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
+        for member in self.members.values():
+            member.kill()
         shutil.rmtree(self.folder)
 
 
-def ustring(value):
-    return struct.pack(">i", -1) if value is None else text(value)
-
-
 def reconfig(client, joining=None, leaving=None, members=None, version=-1):
-    body = ustring(joining) + ustring(leaving) + ustring(members) + struct.pack(">q", version)
+    body = text(joining) + text(leaving) + text(members) + struct.pack(">q", version)
     answer = client.call(16, body)
     length = struct.unpack_from(">i", answer)[0]
     return answer[4:4 + length].decode(), answer[4 + length:]
@@ -159,7 +135,7 @@ def config(client):
 
 def majority():
     """The checks of a majority system, with server 4 listed and never started."""
-    ensemble = Ensemble([1, 2, 3], ["reconfigEnabled=true"])
+    ensemble = Recorded([1, 2, 3], ["reconfigEnabled=true"])
     ensemble.start()
     ensemble.wait()
     leader = ensemble.leader()
@@ -265,7 +241,7 @@ def majority():
 def others():
     for settings, extra in (("disabled", []), ("skipACL", ["reconfigEnabled=true", "skipACL=yes"]),
                             ("standaloneEnabled=false", ["reconfigEnabled=true", "standaloneEnabled=false"])):
-        ensemble = Ensemble([1, 2, 3], extra)
+        ensemble = Recorded([1, 2, 3], extra)
         ensemble.start()
         ensemble.wait()
         leader = ensemble.leader()
@@ -285,7 +261,7 @@ def others():
 
 def standalone():
     """A server alone has nobody to talk to."""
-    ensemble = Ensemble([1], ["reconfigEnabled=true"], static_client=True, listed={1: []})
+    ensemble = Recorded([1], ["reconfigEnabled=true"], static_client=True, listed={1: []})
     ensemble.start()
     ensemble.wait()
     client = ensemble.client(1)
@@ -313,7 +289,7 @@ def files():
     """What a sequence of reconfigurations leaves in the folder of zoo.cfg."""
     shutil.rmtree(FILES, ignore_errors=True)
     for name, static_client, more in (("in-line", False, []), ("static", True, [])):
-        ensemble = Ensemble([1, 2, 3], ["reconfigEnabled=true", "peerType=participant", "maxClientCnxns=7",
+        ensemble = Recorded([1, 2, 3], ["reconfigEnabled=true", "peerType=participant", "maxClientCnxns=7",
                                         "autopurge.purgeInterval=0", "snapCount=1000", "globalOutstandingLimit=500",
                                         "nonsense.key = a b  ", "znode.container.checkIntervalMs=1000",
                                         "forceSync:yes", "minSessionTimeout 1000"], static_client=static_client)

@@ -5,8 +5,7 @@ import os
 import socket
 import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "ensemble"))
-import zk  # noqa: E402
+from harness import client as zk
 
 JAVA_PORT, JAVA_ADMIN, OUR_PORT, OUR_ADMIN = map(int, sys.argv[1:5])
 

@@ -6,7 +6,7 @@ import hashlib
 import re
 import subprocess
 
-from harness.ensemble import until
+from harness.aio import until
 from harness.programs import ROOT, Program, java, under_test
 
 from .reload_test import MODULE

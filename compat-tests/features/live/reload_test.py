@@ -5,10 +5,11 @@ import re
 from pathlib import Path
 from time import monotonic
 
-from harness.connection import Connection, ZkError, four_letter_word
-from harness.ensemble import until
+from harness.aio import until
+from harness.connection import Connection, four_letter_word
 from harness.programs import Program, under_test
 from harness.session import LIBRARIES, Session
+from harness.wire import ZkError
 
 from .scenario import Scenario, configure, replace
 

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from harness.aio import WAIT_S, Ensemble, Member
 from harness.connection import Connection
-from harness.ensemble import WAIT_S, Ensemble, Member
 from harness.programs import Program, installed, under_test
 from lib.free_ports import free_ports
 

@@ -5,9 +5,10 @@ import dataclasses
 import signal
 from time import monotonic
 
-from harness.connection import Connection, ZkError
+from harness.connection import Connection
 from harness.programs import java, under_test
 from harness.session import LIBRARIES, Session
+from harness.wire import ZkError
 
 from .scenario import Scenario
 

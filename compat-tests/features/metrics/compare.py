@@ -10,17 +10,14 @@ Prints a PASS or FAIL line for each family of the exporter, and at last 'N passe
 import os
 import re
 import shlex
-import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
 
 import load
-
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "..", "lib"))
-from free_ports import free_ports  # noqa: E402
+from harness.programs import Program
+from harness.server import Server
 
 # Values that follow from the requests alone, on every server.
 EQUAL_VALUES = """
@@ -85,39 +82,23 @@ DIFFERENT = {
 }
 
 
-class Server:
+class Exporter(Server):
     def __init__(self, name, command, folder):
-        self.name, self.port = name, free_ports(2)[0]
-        home = os.path.join(folder, name)
-        os.makedirs(os.path.join(home, "data"))
-        self.log = os.path.join(home, "log")
-        lines = [f"dataDir={home}/data", "tickTime=500", f"clientPort={self.port}", "clientPortAddress=127.0.0.1",
-                 "admin.enableServer=false", "4lw.commands.whitelist=*", "enforceQuota=true", "extendedTypesEnabled=true",
+        super().__init__(Program(tuple(shlex.split(command))), os.path.join(folder, name))
+        self.name = name
+        self.environment = {"JAVA_POM": "zookeeper-prometheus"}
+        self.data.mkdir()
+        lines = ["admin.enableServer=false", "4lw.commands.whitelist=*", "enforceQuota=true", "extendedTypesEnabled=true",
                  "maxClientCnxns=0",
                  "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
                  "metricsProvider.httpHost=127.0.0.1", f"metricsProvider.httpPort={self.port + 1}"]
-        with open(os.path.join(home, "zoo.cfg"), "w") as file:
-            file.write("\n".join(lines) + "\n")
-        with open(self.log, "w") as log:
-            self.process = subprocess.Popen(shlex.split(command) + [os.path.join(home, "zoo.cfg")], stdout=log, stderr=log,
-                                            cwd=home, env={**os.environ, "JAVA_POM": "zookeeper-prometheus"})
-
-    def wait(self):
-        load.until(f"{self.name} serves", lambda: self.process.poll() is not None or "Mode:" in load.word(self.port, "srvr"), 60)
-        assert self.process.poll() is None, f"{self.name} has ended: {open(self.log).read()[-2000:]}"
+        self.configure({"tickTime": 500}, *lines)
+        self.start()
 
     def scrape(self, query=""):
         with urllib.request.urlopen(f"http://127.0.0.1:{self.port + 1}/metrics{query}", timeout=20) as page:
             assert page.headers["Content-Type"] == "text/plain; version=0.0.4; charset=utf-8", page.headers
             return page.read().decode()
-
-    def end(self):
-        self.process.terminate()
-        try:
-            self.process.wait(20)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            self.process.wait()
 
 
 def samples(page):
@@ -153,11 +134,11 @@ def main():
         print("PASS" if good else "FAIL", name, why, flush=True)
 
     with tempfile.TemporaryDirectory(prefix="oxkeeper-metrics-") as folder:
-        servers = [Server("java", java, folder), Server("oxkeeper", oxkeeper, folder)]
+        servers = [Exporter("java", java, folder), Exporter("oxkeeper", oxkeeper, folder)]
         try:
             kept = []
             for server in servers:
-                server.wait()
+                server.wait_for_mode()
                 # What was asked to find out whether it serves is not compared.
                 server.before = samples(server.scrape())
                 kept += load.run(server.port)
@@ -192,7 +173,7 @@ def main():
                 client.drop()
         finally:
             for server in servers:
-                server.end()
+                server.kill()
     print(f"{passed} passed, {failed} failed, 0 skipped")
     return failed != 0
 

@@ -1,12 +1,9 @@
 """The requests whose counts are compared: the same to every server, one after the other."""
 
-import os
 import struct
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "ensemble"))
-from zk import Client, ZkError, text, word  # noqa: E402
+from harness.client import Client, ZkError, text, word
 
 
 def refused(code, call, *arguments):

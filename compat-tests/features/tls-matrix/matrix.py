@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
-from free_ports import free_ports
+from harness import programs
+from harness.server import SETTINGS, Server, enlist
 
 YES, NO = "accepted accepted accepted", "refused refused refused"
 CA = "basicConstraints=critical,CA:TRUE\n"
@@ -154,25 +154,18 @@ def rows() -> Iterator[Row]:
 
 def ours(row: Row, settings: list[str]) -> str:
     """Oxkeeper is member 2. The peer listens as member 1, and connects as member 3."""
-    first = free_ports(7)[0]
-    data = Path(f"data-{row.name}")
-    data.mkdir()
-    (data / "myid").write_text("2")
-    lines = [f"server.{id}=127.0.0.1:{first + 2 * id - 1}:{first + 2 * id}" for id in (1, 2, 3)]
-    lines += [f"dataDir={data}", "initLimit=10", "syncLimit=5", "admin.enableServer=false", "sslQuorum=true", "preAllocSize=64",
-              f"secureClientPort={first}", "secureClientPortAddress=127.0.0.1", "4lw.commands.whitelist=ruok"]
-    (data / "zoo.cfg").write_text("\n".join(lines + settings))
-    with (data / "log").open("w") as log:
-        server = subprocess.Popen([*os.environ["SERVER_CMD"].split(), data / "zoo.cfg"], stdout=log, stderr=log)
-    try:
-        while server.poll() is None:
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", first + 4)):
-                return java("ours", f"{row.peer}.p12", row.version, first, first + 4, first + 2)
+    members = {n: Server(programs.under_test(), Path(f"members-{row.name}", str(n))) for n in (1, 2, 3)}
+    server = members[2]
+    only_tls = {"clientPort": None, "clientPortAddress": None, "secureClientPort": server.port, "secureClientPortAddress": server.host}
+    server.configure(SETTINGS | enlist(members) | only_tls, "sslQuorum=true", "preAllocSize=64", *settings)
+
+    own_election_port, peer_election_port = server.ports[2], members[1].ports[2]
+    with server:
+        while server.is_running:
+            with contextlib.suppress(OSError), socket.create_connection((server.host, own_election_port)):
+                return java("ours", f"{row.peer}.p12", row.version, server.port, own_election_port, peer_election_port)
             time.sleep(0.02)
-        return NO
-    finally:
-        server.kill()
-        server.wait()
+    return NO
 
 
 def compare(row: Row) -> None:

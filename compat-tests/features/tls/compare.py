@@ -1,7 +1,6 @@
 """compare.py FOLDER CLASSPATH: clients with and without TLS and SASL come to Java's server and to the one under test, in each of
 the settings that run.sh has started; both must treat them alike."""
 
-import base64
 import hashlib
 import os
 import re
@@ -14,8 +13,8 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "ensemble"))
-import zk  # noqa: E402
+from harness import client as zk, wire
+from harness.wire import text as framed
 
 FOLDER, CLASSPATH = sys.argv[1:3]
 KEYS = f"{FOLDER}/keys"
@@ -59,13 +58,12 @@ class Talk(zk.Client):
     """A connection without a session yet; `tls` is a context."""
 
     def __init__(self, port, tls=None, wait=8.0):
-        self.socket, self.xid, self.events = socket.create_connection(("127.0.0.1", port), timeout=wait), 0, []
+        super().__init__(port, wait=wait, handshake=False)
         if tls:
             self.socket = tls.wrap_socket(self.socket, suppress_ragged_eofs=False)
 
     def begin(self):
-        self.socket.sendall(GREETING)
-        _, self.timeout_ms, self.session = struct.unpack_from(">iiq", self.frame())
+        self.shake_hands(GREETING)
         return self
 
     def who(self):
@@ -127,11 +125,7 @@ class Talk(zk.Client):
         return perms, scheme.decode(), answer[at + 4:at + 4 + length].decode()
 
 
-def framed(body):
-    return struct.pack(">i", len(body)) + body
-
-
-GREETING = framed(struct.pack(">iqiq", 0, 0, 30000, 0) + zk.text(bytes(16)) + b"\0")
+GREETING = wire.hello()
 
 
 def code(deed):

@@ -15,8 +15,7 @@ import time
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "ensemble"))
-import zk  # noqa: E402
+from harness import client as zk
 
 ZK, ADMIN, DRIVER = map(int, sys.argv[1:4])
 PICTURES, SERVER_PID = sys.argv[4], int(sys.argv[5])

@@ -8,6 +8,7 @@ NAME is "pages" (links and length) or a procedure of procedures.py. Without name
 from __future__ import annotations
 
 import io
+import re
 import subprocess
 import sys
 import time
@@ -43,12 +44,29 @@ def skip(name: str, reason: str) -> None:
     print(f"SKIP docs/{name} {reason}", flush=True)
 
 
+def unlinked_alerts() -> list[str]:
+    """Every alert rule must be on the monitoring page, and name a section of the manual."""
+    rules = (REPOSITORY / "conf/prometheus-alerts.yml").read_text(encoding="utf-8").split("- alert: ")[1:]
+    monitoring = (REPOSITORY / "docs/monitoring.md").read_text(encoding="utf-8")
+    sections = {f"docs/{path.name}#{anchor}" for path in REPOSITORY.glob("docs/*.md") for anchor in Page.read(path).anchors}
+
+    problems = []
+    for rule in rules:
+        name = rule.split()[0]
+        if f"`{name}`" not in monitoring:
+            problems.append(f"{name} is not in docs/monitoring.md")
+        if sections.isdisjoint(re.findall(r'runbook: "(.*)"', rule)):
+            problems.append(f"{name} has no runbook that names a section of the manual")
+    return problems
+
+
 def check_pages() -> None:
     log = io.StringIO()
     passed = unittest.TextTestRunner(log).run(unittest.defaultTestLoader.loadTestsFromModule(self_test)).wasSuccessful()
     report("self-test", [] if passed else [log.getvalue()])
     for path in markdown_files(REPOSITORY):
         report(f"links/{path.relative_to(REPOSITORY)}", broken_links(path))
+    report("alerts", unlinked_alerts())
     lines = len((REPOSITORY / "README.md").read_text(encoding="utf-8").splitlines())
     report("readme-length", [f"{lines} lines, the limit is {README_LINES_MAX}"] if lines > README_LINES_MAX else [])
 

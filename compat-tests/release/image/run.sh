@@ -183,7 +183,7 @@ said="$(inside java -version 2>&1)"
 # 3. Manifests.
 if [ ! -x "$CACHE/image-venv/bin/kubernetes-validate" ]; then
     note "installing kubernetes-validate, which brings the schemas"
-    python3 -m venv "$CACHE/image-venv" && "$CACHE/image-venv/bin/pip" install -q 'kubernetes-validate==1.37.0' >"$WORK/pip.log" 2>&1
+    python3 -m venv "$CACHE/image-venv" && "$CACHE/image-venv/bin/pip" install -q --no-compile 'kubernetes-validate==1.37.0' >"$WORK/pip.log" 2>&1
 fi
 if [ -x "$CACHE/image-venv/bin/kubernetes-validate" ]; then
     "$CACHE/image-venv/bin/python" "$CACHE/image-venv/bin/kubernetes-validate" --strict "$DOCKER"/kubernetes/*.yaml >"$WORK/k8s.log" 2>&1 &&

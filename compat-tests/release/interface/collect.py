@@ -4,20 +4,20 @@ import contextlib
 import json
 import os
 import re
+import signal
 import socket
 import subprocess
 import sys
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(TESTS / "lib"), str(TESTS / "ensemble")]
-
-import zk
-from free_ports import free_ports
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness import client as zk
+from harness import server as launcher
+from harness.programs import Program
+from lib.free_ports import free_ports
 
 PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 CREDENTIALS = {"Authorization": "digest user:password"}
@@ -84,35 +84,18 @@ def key_names(sample: Path) -> set[str]:
     return {f"key {key}" for key in keys} | {f"key {family}.*" for family in families}
 
 
-class Server:
+class Server(launcher.Server):
     """A server with every admin interface turned on."""
 
-    def __init__(self, program: str, directory: Path, myid: int = 0, members: str = "") -> None:
-        self.directory = directory
-        self.port, self.admin_port, self.metrics_port = free_ports(3)
-        directory.mkdir()
-        if myid:
-            (directory / "myid").write_text(str(myid))
-        (directory / "zoo.cfg").write_text(
-            f"dataDir={directory}\nclientPort={self.port}\nclientPortAddress=127.0.0.1\nadmin.serverAddress=127.0.0.1\n"
-            f"admin.serverPort={self.admin_port}\nmetricsProvider.className={PROMETHEUS}\nmetricsProvider.httpHost=127.0.0.1\n"
-            f"metricsProvider.httpPort={self.metrics_port}\n4lw.commands.whitelist=*\ntickTime=2000\ninitLimit=10\nsyncLimit=5\n"
-            f"preAllocSize=64\n{members}")
-        with open(directory / "server.log", "w") as log:
-            self.process = subprocess.Popen([program, "server", directory / "zoo.cfg"], stdout=log, stderr=log)
-
-    def wait(self) -> str:
-        """The server's mode, once it serves."""
-        deadline = time.monotonic() + 60
-        while not (mode := zk.mode(self.port)):
-            if time.monotonic() > deadline or self.process.poll() is not None:
-                sys.exit(f"the server does not serve:\n{(self.directory / 'server.log').read_text()}")
-            time.sleep(0.05)
-        return str(mode)
-
-    def close(self) -> None:
-        self.process.terminate()
-        self.process.wait()
+    def __init__(self, program: str, home: Path) -> None:
+        super().__init__(Program((program, "server")), home)
+        self.data = home
+        self.admin_port, self.metrics_port = free_ports(2)
+        self.settings = {
+            **launcher.SETTINGS, "preAllocSize": 64, "maxClientCnxns": None,
+            "admin.enableServer": None, "admin.serverAddress": self.host, "admin.serverPort": self.admin_port,
+            "metricsProvider.className": PROMETHEUS, "metricsProvider.httpHost": self.host, "metricsProvider.httpPort": self.metrics_port,
+        }
 
     def get(self, route: str) -> tuple[int, str]:
         request = urllib.request.Request(f"http://127.0.0.1:{self.admin_port}{route}", headers=CREDENTIALS)
@@ -161,7 +144,7 @@ def client_names(program: str, server: Server) -> set[str]:
     names |= json_names("top", run(program, "top", address, "--once", "--interval", "0.2", "--format", "json").stdout)
     for command in ("status", "member list", "log-level"):
         names |= json_names(command, run(program, *command.split(), "--server", address, "--json").stdout)
-    names |= json_names("check", run(program, "check", server.directory / "zoo.cfg", "--json").stdout)
+    names |= json_names("check", run(program, "check", server.data / "zoo.cfg", "--json").stdout)
     # The report names only the threads that have used a clock tick of CPU time.
     bench = ["get", "--server", address, "--pid", str(server.process.pid), "--warmup", "0", "--duration", "2", "--json"]
     return names | json_names("bench", run(program, "bench", *bench, "--quiet").stdout)
@@ -191,16 +174,18 @@ def use(server: Server) -> socket.socket:
 def collect(program: str, sample: Path, scratch: Path) -> set[str]:
     names = key_names(sample)
     names |= {name for name in command_names(program, []) if name != "command " and not name.startswith("flag  ")}
-    ports = free_ports(6)
-    members = "".join(f"server.{n}=127.0.0.1:{ports[2 * n - 2]}:{ports[2 * n - 1]}\n" for n in (1, 2, 3))
+    standalone, *ensemble = [Server(program, scratch / f"server-{n}") for n in range(4)]
+    members = launcher.enlist(dict(enumerate(ensemble, 1)))
     with contextlib.ExitStack() as stack:
-        standalone, *ensemble = [
-            stack.enter_context(contextlib.closing(Server(program, scratch / f"server-{n}", n, members if n else "")))
-            for n in range(4)]
-        by_mode = {server.wait(): server for server in [standalone, *ensemble]}
+        for server in [standalone, *ensemble]:
+            server.configure(server.settings | (members if server in ensemble else {}))
+            server.start()
+            stack.callback(server.kill, signal.SIGTERM)
+
+        by_mode = {server.wait_for_mode(): server for server in [standalone, *ensemble]}
         stack.enter_context(use(standalone))
         stack.enter_context(use(by_mode["leader"]))
         for server in by_mode.values():
             names |= server_names(server)
         names |= client_names(program, standalone)
-    return names | tool_names(program, standalone.directory, scratch / "backup")
+    return names | tool_names(program, standalone.data, scratch / "backup")

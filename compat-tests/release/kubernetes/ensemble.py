@@ -112,14 +112,14 @@ class Ensemble:
                 self.acknowledged.append((result.get_nowait().lstrip("/"), time.monotonic()))
                 time.sleep(0.1)
 
-    def _leads(self, pod):
+    def srvr(self, pod):
         with contextlib.suppress(OSError), self.connect(pod) as connection:
             connection.sendall(b"srvr")
-            return b"Mode: leader" in connection.recv(4096)
-        return False
+            return connection.recv(4096)
+        return b""
 
     def leaders(self):
-        return [ordinal for ordinal, pod in self.pods().items() if self._leads(pod)]
+        return [ordinal for ordinal, pod in self.pods().items() if b"Mode: leader" in self.srvr(pod)]
 
     def _watch_leaders(self):
         while not self.has_ended:

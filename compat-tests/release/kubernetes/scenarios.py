@@ -21,6 +21,7 @@ from node import Node, ip
 WORK = Path(sys.argv[1])
 # Long enough for a wrong election or restart to show.
 OBSERVE_SECONDS = 8
+ELECTION_PORT = 3888
 
 
 def is_refused(zk, values, reason):
@@ -103,13 +104,17 @@ def volumes(zk):
                 lose_volumes(zk, lost)
 
 
+def rejoin(zk, ordinals):
+    for ordinal in ordinals:
+        assert zk.pods()[ordinal].execute("oxkeeper", "recover", "--rejoin", "--yes", "/data").wait() == 0
+
+
 def lose_a_majority(zk, lost, down=()):
     lose_volumes(zk, lost)
     time.sleep(OBSERVE_SECONDS)
     assert not zk.leaders(), "the ensemble serves without an operator's decision"
     zk.fail(*down)
-    for ordinal in lost:
-        assert zk.pods()[ordinal].execute("oxkeeper", "recover", "--rejoin", "--yes", "/data").wait() == 0
+    rejoin(zk, lost)
     if down:
         time.sleep(OBSERVE_SECONDS)
         assert not zk.leaders(), "empty pods have founded an ensemble while the survivors were down"
@@ -144,6 +149,45 @@ def repairs(zk):
         zk.fail(0)
         zk.await_write()
         lose_a_majority(zk, [0, 1, 2], down=[3, 4])
+
+
+def restart_before_the_first_sync(zk, lost, survivors):
+    """The empty pods are released, and restart with only an empty snapshot while the survivors are down."""
+    lose_volumes(zk, lost)
+
+    # The empty pods find a survivor on its client port, but get no vote from it.
+    for ordinal in survivors:
+        ip(*(f"rule add {end} {ELECTION_PORT} blackhole" for end in ("sport", "dport")), namespace=zk.pods()[ordinal].network)
+    rejoin(zk, lost)
+    wait("they write a snapshot", lambda: all((zk.home / f"data-{zk.name}-{ordinal}/version-2/snapshot.0").exists() for ordinal in lost))
+    assert not zk.leaders(), "the pods have elected a leader before their restart"
+
+    zk.fail(*survivors, *lost)
+    zk.release(*lost)
+    wait("their servers run", lambda: all(zk.srvr(zk.pods()[ordinal]) for ordinal in lost))
+    time.sleep(OBSERVE_SECONDS)
+    assert not zk.leaders(), "restarted empty pods have founded an ensemble"
+    zk.release(*survivors)
+
+
+def rejoins(zk):
+    """It takes five pods: the server itself waits for a survivor that is one of the founders."""
+    founders, others = [0, 1, 2], [3, 4]
+    zk.node.dns_cache_seconds[zk.namespace] = 0
+    with zk.step("install", 5):
+        zk.upgrade("replicas=5,minReadySeconds=0")
+
+    with zk.step("restart-before-the-first-sync", 5, is_planned=False):
+        # From here on, every quorum includes a pod that keeps its volume.
+        zk.fail(0)
+        zk.await_write()
+        restart_before_the_first_sync(zk, founders, others)
+
+    with zk.step("restart-after-the-first-sync", 5, is_planned=False):
+        zk.fail(*founders, *others)
+        zk.release(*founders)
+        zk.await_write()
+        zk.release(*others)
 
 
 def secured(zk):
@@ -239,7 +283,7 @@ def run(node, scenario):
 
 
 def main():
-    scenarios = {one.__name__: one for one in (rolls, resizes, volumes, repairs, secured, released, argo, backups, manifest)}
+    scenarios = {one.__name__: one for one in (rolls, resizes, volumes, repairs, rejoins, secured, released, argo, backups, manifest)}
     if not (WORK / "released-chart/Chart.yaml").exists():
         del scenarios["released"]
     wanted = [scenarios[name] for name in sys.argv[2:] or scenarios]

@@ -7,16 +7,20 @@ Usage: record.py OXKEEPER NEW_DIRECTORY [--standalone]
 import json
 import os
 import shutil
-import socket
+import signal
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 from kazoo.client import KazooClient
 from kazoo.security import make_acl, make_digest_acl, make_digest_acl_credential
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness import programs
+from harness.server import Server, enlist, wait_for
 
 PROGRAM = os.path.abspath(sys.argv[1])
 OUT = Path(sys.argv[2]).absolute()
@@ -25,37 +29,18 @@ COMMON = f"""tickTime=500
 initLimit=20
 syncLimit=10
 maxSessionTimeout={SESSION_SECONDS * 1000}
-clientPortAddress=127.0.0.1
 admin.enableServer=false
 preAllocSize=1
 snapCount=30
 extendedTypesEnabled=true
 DigestAuthenticationProvider.superDigest={make_digest_acl_credential("super", "secret")}
 """
-RUNNING: dict[str, subprocess.Popen[bytes]] = {}
 
 
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
-def wait_for(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-
-
-def start(name: str, port: int, more: str = "") -> None:
-    Path(f"{name}.cfg").write_text(f"{COMMON}dataDir={name}\nclientPort={port}\n{more}")
-    RUNNING[name] = subprocess.Popen([PROGRAM, "server", f"{name}.cfg"], stdout=subprocess.DEVNULL)
-
-
-def kill(name: str) -> None:
-    process = RUNNING.pop(name)
-    process.kill()
-    process.wait()
+def new_server(name: str) -> Server:
+    server = Server(programs.oxkeeper(PROGRAM), f"home-{name}")
+    server.data = Path(name)
+    return server
 
 
 def connect(port: int) -> KazooClient:
@@ -119,62 +104,58 @@ def describe(client: KazooClient, name: str) -> None:
     (OUT / f"{name}.json").write_text(f'{{"sessions": {sessions}, "nodes": [\n{lines}\n]}}\n')
 
 
-def standalone() -> None:
-    port = free_port()
-    start("standalone", port)
+def standalone(running: ExitStack) -> None:
+    server = new_server("standalone")
+    server.configure({}, COMMON)
+    port = running.enter_context(server).port
+
     client = connect(port)
     for top in ("/first", "/second"):
         fill(client, port, top)
     shell(port, f"export -o {OUT}/export.json /")
     describe(client, "standalone")
     subprocess.run([PROGRAM, "backup", "standalone", "backup"], check=True)
-    RUNNING["standalone"].terminate()
-    RUNNING.pop("standalone").wait()
+    server.kill(signal.SIGTERM)
     for name in ("standalone", "backup"):
         shutil.copytree(name, OUT / name)
 
 
-def member() -> None:
-    ports = {name: free_port() for name in "123"}
-    more = "forceSnapshotSync=true\nsnapshot.compression.method=gz\n"
-    more += "".join(f"server.{name}=127.0.0.1:{free_port()}:{free_port()}\n" for name in ports)
-    for name in "321":
-        Path(name).mkdir()
-        Path(name, "myid").write_text(f"{name}\n")
-        start(name, ports[name], more)
-    client = connect(ports["3"])
-    fill(client, ports["3"], "/first")
-    kill("1")
-    fill(client, ports["3"], "/second")
+def member(running: ExitStack) -> None:
+    members = {n: new_server(str(n)) for n in (3, 2, 1)}
+    servers = enlist(members)
+    for server in members.values():
+        server.configure(servers, COMMON, "forceSnapshotSync=true", "snapshot.compression.method=gz")
+        running.enter_context(server)
+
+    client = connect(members[3].port)
+    fill(client, members[3].port, "/first")
+    members[1].kill()
+    fill(client, members[3].port, "/second")
     describe(client, "member-interrupted")
     # Kill member 1 between the snapshot of a SNAP sync and the removal of its markers.
     files = Path("1/version-2")
     before = set(files.glob("snapshot.*"))
-    start("1", ports["1"], more)
-    wait_for(lambda: bool(set(files.glob("snapshot.*")) - before))
-    kill("1")
+    members[1].start()
+    wait_for(lambda: bool(set(files.glob("snapshot.*")) - before), pause=0)
+    members[1].kill()
     assert (files / "begun-copy").exists(), "the sync was too quick; run this again"
     shutil.copytree("1", OUT / "member-interrupted")
-    start("1", ports["1"], more)
+    members[1].start()
     wait_for(lambda: not (files / "incomplete-copy").exists())
-    fill(client, ports["3"], "/third")
+    fill(client, members[3].port, "/third")
     describe(client, "member")
     time.sleep(2)
-    kill("1")
+    members[1].kill()
     shutil.copytree("1", OUT / "member")
 
 
 def main() -> None:
     OUT.mkdir()
-    with tempfile.TemporaryDirectory() as work:
+    with tempfile.TemporaryDirectory() as work, ExitStack() as running:
         os.chdir(work)
-        try:
-            standalone()
-            if sys.argv[3:] != ["--standalone"]:
-                member()
-        finally:
-            for name in list(RUNNING):
-                kill(name)
+        standalone(running)
+        if sys.argv[3:] != ["--standalone"]:
+            member(running)
 
 
 if __name__ == "__main__":

@@ -2,28 +2,31 @@
 """record_markers.py PROGRAM DIRECTORY: stores a member's version-2 in each state that its marker files can describe."""
 
 import shutil
-import socket
+import signal
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness.programs import Program
+from harness.server import SETTINGS, Server, enlist
 
 PROGRAM, OUT = sys.argv[1], Path(sys.argv[2])
 
 
 @contextmanager
-def running(*configs: Path) -> Iterator[None]:
-    servers = [subprocess.Popen([PROGRAM, "server", config], stdout=subprocess.DEVNULL) for config in configs]
-    try:
+def running(*servers: Server) -> Iterator[None]:
+    with ExitStack() as stack:
+        for server in reversed(servers):
+            server.start()
+            stack.callback(server.kill, signal.SIGTERM)
+
         time.sleep(3)
         yield
-    finally:
-        for server in servers:
-            server.terminate()
-            server.wait()
 
 
 def run(*arguments: str | Path) -> None:
@@ -31,46 +34,39 @@ def run(*arguments: str | Path) -> None:
     time.sleep(0.5)
 
 
-def record(top: Path, ports: list[int]) -> None:
-    def config(member: int, voters: int) -> Path:
-        home = top / str(member)
-        home.mkdir(exist_ok=True)
-        (home / "myid").write_text(str(member))
-        lines = [f"dataDir={home}", f"clientPort={ports[member]}", "clientPortAddress=127.0.0.1", "preAllocSize=4"]
-        lines += ["admin.enableServer=false", "initLimit=10", "syncLimit=5"]
-        lines += [f"server.{n}=127.0.0.1:{ports[n + 3]}:{ports[n + 6]}" for n in range(1, voters + 1)]
-        (home / "zoo.cfg").write_text("\n".join(lines))
-        return home / "zoo.cfg"
+def record(top: Path) -> None:
+    members = {n: Server(Program((PROGRAM, "server")), top / str(n)) for n in (1, 2, 3)}
+    first = members[1]
+    standalone = SETTINGS | {"preAllocSize": 4}
+    for member in members.values():
+        member.configure(standalone | enlist(members))
 
     def store(name: str) -> None:
         shutil.copytree(data, OUT / name, ignore=shutil.ignore_patterns("before-recovery-*"))
         shutil.rmtree(data)
         shutil.copytree(OUT / "member", data)
 
-    data, create = top / "1/version-2", ["cli", "-server", f"127.0.0.1:{ports[1]}", "create"]
-    with running(config(1, 3), config(2, 3)):
+    data, create = first.data / "version-2", ["cli", "-server", f"127.0.0.1:{first.port}", "create"]
+    with running(first, members[2]):
         run(*create, "/first")
         shutil.copytree(data, OUT / "live-copy")
         run(*create, "/second")
         shutil.copytree(data, OUT / "live-copy", ignore=shutil.ignore_patterns("log.*"), dirs_exist_ok=True)
     store("member")
     (data / "currentEpoch").write_text("x")
-    with running(config(1, 3)):
+    with running(first):
         pass
     store("data-lost")
-    run("recover", "--yes", config(1, 3))
+    run("recover", "--yes", first.config)
     store("recovered")
-    run("recover", "--rejoin", "--yes", config(1, 3))
+    run("recover", "--rejoin", "--yes", first.config)
     store("rejoining")
-    with running(config(1, 0)):
+    first.configure(standalone)
+    with running(first):
         run(*create, "/standalone")
     store("standalone-run")
 
 
 if __name__ == "__main__":
-    held = [socket.create_server(("127.0.0.1", 0)) for _ in range(10)]
-    free = [listener.getsockname()[1] for listener in held]
-    for listener in held:
-        listener.close()
     with tempfile.TemporaryDirectory() as directory:
-        record(Path(directory), free)
+        record(Path(directory))

@@ -7,9 +7,9 @@ from functools import partial
 from random import Random
 from time import monotonic
 
-from harness.connection import EPHEMERAL, NODE_EXISTS, ZkError
-from harness.ensemble import Ensemble
+from harness.aio import Ensemble
 from harness.session import LIBRARIES, Session
+from harness.wire import EPHEMERAL, NODE_EXISTS, ZkError
 
 from .outcome import Harm
 from .plan import Client

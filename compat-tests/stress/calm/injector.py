@@ -7,8 +7,8 @@ from random import Random
 from time import monotonic
 
 from harness import faults
+from harness.aio import Ensemble, until
 from harness.connection import Connection
-from harness.ensemble import Ensemble, until
 from harness.network import Network
 
 from .actor import Actor

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from harness import programs
-from harness.ensemble import Ensemble
+from harness.aio import Ensemble
 
 from .outcome import Outcome
 from .plan import Plan

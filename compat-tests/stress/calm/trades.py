@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
-from harness.ensemble import SYNC_LIMIT_S
+from harness.aio import SYNC_LIMIT_S
 
 from .outcome import Harm, Injection, Outcome
 from .plan import Plan

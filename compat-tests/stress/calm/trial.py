@@ -13,10 +13,11 @@ from pathlib import Path
 from time import monotonic
 
 from harness import faults, programs, sandbox
-from harness.connection import Connection, Op, ZkError
-from harness.ensemble import SYNC_LIMIT_S, Ensemble
+from harness.aio import SYNC_LIMIT_S, Ensemble
+from harness.connection import Connection
 from harness.network import Network
 from harness.session import Library, Session
+from harness.wire import Op, ZkError
 
 from .actor import INTERVAL_S, Actor
 from .injector import Injector

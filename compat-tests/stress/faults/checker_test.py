@@ -1,12 +1,10 @@
 #!/usr/bin/env python3
 """A checker that finds nothing proves nothing: each kind of lie is told once, and must be found; the truth must not."""
 
-import os
 import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import checker  # noqa: E402
-from client import OK, REFUSED, UNKNOWN, Record  # noqa: E402
+import checker
+from client import OK, REFUSED, UNKNOWN, Record
 
 
 class World:

@@ -1,17 +1,14 @@
 """A session that writes down everything it did: what it asked, when, and what it was told."""
 
 import contextlib
-import os
-import socket
 import struct
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "ensemble"))
-from zk import OPEN_ACL, text  # noqa: E402
+from harness import wire
+from harness.client import Client, ZkError, text
 
 OK, REFUSED, UNKNOWN = "ok", "refused", "unknown"
-CREATE2, DELETE, GET, SET, SYNC, MULTI, PING, CLOSE = 15, 2, 4, 5, 9, 14, 11, -11
+CREATE2, DELETE, GET, SET, SYNC, MULTI = 15, 2, 4, 5, 9, 14
 NO_NODE, BAD_VERSION, NODE_EXISTS = -101, -103, -110
 # What says nothing about the outcome: the server gave up on the request.
 LOST = (-4, -7, -112, -118)
@@ -53,58 +50,32 @@ class Session:
     def __init__(self, members, pick, history, wait, timeout_ms=6000):
         self.members, self.pick, self.history, self.wait, self.timeout_ms = members, pick, history, wait, timeout_ms
         self.id, self.password, self.last_zxid = 0, b"\0" * 16, 0
-        self.socket, self.server, self.xid, self.sessions = None, None, 0, 0
+        self.client, self.server, self.sessions = None, None, 0
 
     def connect(self):
+        self.drop()
         self.server = self.pick(self.members)
         try:
-            connection = socket.create_connection(self.members[self.server], timeout=self.wait)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.socket = connection
-            body = struct.pack(">iqiq", 0, self.last_zxid, self.timeout_ms, self.id) + text(self.password) + b"\0"
-            connection.sendall(struct.pack(">i", len(body)) + body)
-            answer = self.frame()
-            _, timeout_ms, session = struct.unpack_from(">iiq", answer)
-        except (OSError, struct.error, Gone) as error:
-            self.drop()
+            self.client = Client(self.members[self.server], self.timeout_ms, self.id, self.password, self.wait, self.last_zxid)
+        except (OSError, struct.error) as error:
             raise Gone(str(error)) from error
-        if timeout_ms <= 0:
+        except ZkError as error:
             # Expired: the next connection begins a session of its own.
             self.id, self.password, self.last_zxid = 0, b"\0" * 16, 0
-            self.drop()
-            raise Gone("expired")
-        if self.id != session:
+            raise Gone("expired") from error
+        if self.id != self.client.session:
             self.sessions += 1
-        self.id, self.password = session, answer[20:36]
+        self.id, self.password = self.client.session, self.client.password
 
     def drop(self):
-        if self.socket is not None:
-            self.socket.close()
-            self.socket = None
-
-    def exactly(self, count):
-        data = b""
-        while len(data) < count:
-            more = self.socket.recv(count - len(data))
-            if not more:
-                raise Gone("closed")
-            data += more
-        return data
-
-    def frame(self):
-        return self.exactly(struct.unpack(">i", self.exactly(4))[0])
-
-    def send(self, op, body):
-        self.xid += 1
-        body = struct.pack(">ii", self.xid, op) + body
-        self.socket.sendall(struct.pack(">i", len(body)) + body)
-        return self.xid
+        if self.client is not None:
+            self.client.drop()
+            self.client = None
 
     def reply(self, record, xid, read):
         """Takes one reply and fills the record in."""
         while True:
-            answer = self.frame()
-            got, zxid, error = struct.unpack_from(">iqi", answer)
+            got, zxid, error, body = self.client.next_reply()
             if got == xid:
                 break
             if got >= 0:
@@ -118,7 +89,7 @@ class Session:
             raise Gone(f"error {error}")
         record.outcome, record.error = (OK, 0) if error == 0 else (REFUSED, error)
         if error == 0:
-            read(record, answer[16:])
+            read(record, body)
 
     def many(self, group):
         """Sends requests without waiting, `(kind, op, path, value, body, read)` each, and reads the replies."""
@@ -126,13 +97,13 @@ class Session:
 
     def begin(self, group):
         """Sends the requests, and returns a function that reads the replies."""
-        if self.socket is None:
+        if self.client is None:
             self.connect()
         batch = time.monotonic_ns() if len(group) > 1 else 0
         records = [Record(self.id, kind, path, value, self.server, batch) for kind, _, path, value, _, _ in group]
         self.history.extend(records)
         with self.dropping_on_error():
-            xids = [self.send(op, body) for _, op, _, _, body, _ in group]
+            xids = [self.client.send(op, body) for _, op, _, _, body, _ in group]
 
         def finish():
             with self.dropping_on_error():
@@ -159,7 +130,7 @@ class Session:
         return self.many([sync_request(path)])[0]
 
     def create(self, path, value, flags=0):
-        body = text(path) + text(value) + OPEN_ACL + struct.pack(">i", flags)
+        body = wire.create(path, value, flags)
         return self.many([("create", CREATE2, path, value, body, read_create)])[0]
 
     def delete(self, path):
@@ -173,22 +144,17 @@ class Session:
         body += struct.pack(">ibi", -1, 1, -1)
         return self.many([("multi", MULTI, "|".join(paths), value, body, read_multi)])[0]
 
-    def ping(self):
-        body = struct.pack(">ii", -2, PING)
-        self.socket.sendall(struct.pack(">i", len(body)) + body)
-
     def end(self):
         try:
-            if self.socket is not None:
-                self.send(CLOSE, b"")
-                self.frame()
-        except (OSError, Gone):
+            if self.client is not None:
+                self.client.end()
+        except (OSError, ZkError):
             pass
         self.drop()
 
 
 def set_request(path, value, version=-1):
-    return "set", SET, path, value, text(path) + text(value) + struct.pack(">i", version), read_set
+    return "set", SET, path, value, wire.set_data(path, value, version), read_set
 
 
 def get_request(path):

@@ -80,11 +80,11 @@ def run_standalone(campaign: Campaign, member: Member, count: int) -> str:
     member.start(standalone=True)
     session = Session({member.n: (member.address()[0], STANDALONE_CLIENT)}, lambda _: member.n, [], 5)
     end = time.monotonic() + STANDALONE_PATIENCE_S
-    while session.socket is None and member.ended() is None and time.monotonic() < end:
+    while session.client is None and member.ended() is None and time.monotonic() < end:
         with contextlib.suppress(Gone):
             session.connect()
         time.sleep(0.1)
-    if session.socket is None:
+    if session.client is None:
         # Earlier damage to a file that a member can do without may stop a standalone server.
         campaign.totals["standalone servers that did not start"] += 1
         count = 0

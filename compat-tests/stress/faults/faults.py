@@ -15,22 +15,21 @@ import pickle
 import random
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 import time
 from collections import Counter
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import checker  # noqa: E402
-import damage  # noqa: E402
-import deposed  # noqa: E402
-import linearizability  # noqa: E402
-import load  # noqa: E402
-from client import Gone, Record, Session  # noqa: E402
-from hosts import Network, run  # noqa: E402
-from members import ADMIN, Disk, Member  # noqa: E402
-from admin import move_leader  # noqa: E402  (client.py knows where it is)
+import checker
+import damage
+import deposed
+import linearizability
+import load
+from client import Gone, Record, Session
+from harness.admin import move_leader
+from harness.disk import Disk
+from harness.hosts import Hosts, obstacle
+from members import ADMIN, Member
 
 # A busy machine may be slow; a JVM is always.
 PATIENCE, PATIENCE_JAVA = 90, 240
@@ -40,34 +39,12 @@ SPARES = 2
 LINEARIZABLE = "/linearizable"
 
 
-def missing():
-    """Why this cannot run here; empty when it can."""
-    if os.geteuid() != 0:
-        return "network namespaces need root"
-    packages = {"nsenter": "util-linux", "ip": "iproute2", "nft": "nftables", "mkfs.ext4": "e2fsprogs", "mkfs.xfs": "xfsprogs", "xfs_io": "xfsprogs"}
-    lacking = sorted({package for tool, package in packages.items() if not shutil.which(tool)})
-    if lacking:
-        subprocess.run(["apt-get", "install", "-y", "-q", "--no-install-recommends", *lacking], capture_output=True)
-        lacking = sorted({package for tool, package in packages.items() if not shutil.which(tool)})
-    if lacking:
-        return f"missing packages: {', '.join(lacking)}"
-    name = f"oxf-try-{os.getpid()}"
-    try:
-        run("ip", "netns", "add", name)
-        run("nsenter", f"--net=/var/run/netns/{name}", "nft", "add table inet faults")
-    except RuntimeError as error:
-        return f"this kernel gives no network namespace: {error}"
-    finally:
-        run("ip", "netns", "del", name, check=False)
-    return ""
-
-
 class Campaign:
     def __init__(self, args):
         self.args, self.random = args, random.Random(args.seed)
         self.work = tempfile.mkdtemp(prefix="oxkeeper-faults-")
         kinds = args.mix.split(",") if args.mix else ["ox"] * args.members
-        self.network = Network(len(kinds) + SPARES)
+        self.network = Hosts(len(kinds) + SPARES)
         self.disks, self.members, self.counts, self.violations = True, {}, Counter(), []
         self.patience = PATIENCE_JAVA if "java" in kinds else PATIENCE
         self.totals, self.counter, self.waits = Counter(), Counter(), []
@@ -473,7 +450,7 @@ def main():
         parser.error("--mix takes ox, java or release for each member")
     if args.linearizable_reads and "java" in args.mix:
         parser.error("Java members have no linearizable reads")
-    why = missing()
+    why = obstacle()
     if why:
         print(f"SKIP faults: {why}\n0 passed, 0 failed, 1 skipped")
         return 0

@@ -9,72 +9,26 @@ import struct
 import subprocess
 import time
 import zlib
+from pathlib import Path
 
 from client import Gone, Session
-from hosts import run
-from zk import word  # client.py knows where it is
+from harness.client import mode, word
+from harness.hosts import run
+from harness.programs import Program
+from harness.server import Server
 
 QUORUM, ELECTION, CLIENT = 2888, 3888, 2181
 STANDALONE_CLIENT, ADMIN = 2182, 8080
 
 
-class Disk:
-    """A file system in a file: it can lose its power, or have no room."""
-
-    def __init__(self, file, mount, kind, mib):
-        self.file, self.mount, self.kind = file, mount, kind
-        os.makedirs(mount, exist_ok=True)
-        with open(file, "wb") as image:
-            image.truncate(mib << 20)
-        run(f"mkfs.{kind}", "-q", *(["-f"] if kind == "xfs" else ["-F", "-m", "0"]), file)
-        self.attach()
-
-    def attach(self):
-        # Whoever has copied the mounts, as some scenarios do, keeps the file system alive: it would come back without power.
-        end = time.time() + 300
-        while run("losetup", "--associated", self.file):
-            if time.time() > end:
-                raise RuntimeError(f"{self.file} is still mounted in another name space")
-            time.sleep(0.05)
-        run("mount", "-o", "loop", self.file, self.mount)
-        # Its removal may have been lost with the power.
-        self.free()
-
-    def detach(self):
-        for _ in range(50):
-            try:
-                return run("umount", self.mount)
-            except RuntimeError:
-                time.sleep(0.1)
-        raise RuntimeError(f"{self.mount} cannot be unmounted")
-
-    def lose_power(self):
-        run("xfs_io", "-x", "-c", "shutdown", self.mount)
-
-    def room(self):
-        space = os.statvfs(self.mount)
-        return space.f_bavail * space.f_frsize
-
-    def fill(self):
-        with open(f"{self.mount}/filler", "wb") as filler:
-            try:
-                os.posix_fallocate(filler.fileno(), 0, max(self.room() - (64 << 10), 1))
-            except OSError:
-                pass
-
-    def free(self):
-        if os.path.exists(f"{self.mount}/filler"):
-            os.remove(f"{self.mount}/filler")
-
-    def close(self):
-        run("umount", "-l", self.mount, check=False)
-
-
 class Member:
     def __init__(self, network, n, count, kind, command, folder, disk, tick, extra=()):
         self.network, self.n, self.kind, self.folder, self.disk = network, n, kind, folder, disk
-        self.command, self.process, self.paused = shlex.split(command), None, False
+        self.process, self.paused = None, False
         self.home = disk.mount if disk else f"{folder}/disk"
+        self.server = Server(Program(tuple(shlex.split(command))), folder)
+        self.server.prefix = network.prefix(n)
+        self.server.data = Path(self.home, "data")
         os.makedirs(f"{folder}/conf", exist_ok=True)
         lines = [f"dataDir={self.home}/data", f"tickTime={tick}", "initLimit=20", "syncLimit=6", f"admin.enableServer={str(kind != 'java').lower()}",
                  "4lw.commands.whitelist=*", "preAllocSize=1024", "maxClientCnxns=0"]
@@ -95,32 +49,23 @@ class Member:
         self.write_config("zoo.cfg", [f"clientPort={CLIENT}", *servers])
 
     def prepare(self):
-        os.makedirs(f"{self.home}/data", exist_ok=True)
-        with open(f"{self.home}/data/myid", "w") as file:
-            file.write(f"{self.n}\n")
+        self.server.write_myid(self.n)
         run("sync", "--file-system", self.home)
 
     def start(self, standalone=False):
-        log = open(f"{self.folder}/log", "a")
-        # Not `ip netns exec`: it copies the mounts of all disks, which could then not be unmounted.
-        config = f"{self.folder}/conf/{'standalone' if standalone else 'zoo'}.cfg"
-        command = ["nsenter", f"--net=/var/run/netns/{self.network.host(self.n)}", *self.command, config]
-        self.process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.folder)
+        self.server.config = Path(self.folder, "conf", "standalone.cfg" if standalone else "zoo.cfg")
+        self.process = self.server.start()
         self.paused = False
 
     def send(self, number):
-        # `nsenter` becomes the server itself.
-        if self.process and self.process.poll() is None:
-            self.process.send_signal(number)
+        self.server.send(number)
 
     def kill(self, number=signal.SIGKILL):
         self.resume()
-        self.send(number)
         try:
-            self.process.wait(30)
+            self.server.kill(number)
         except subprocess.TimeoutExpired:
-            self.send(signal.SIGKILL)
-            self.process.wait(30)
+            self.server.kill()
         self.process = None
 
     def pause(self):
@@ -137,11 +82,7 @@ class Member:
         return self.process.poll() if self.process else None
 
     def said(self, count=40):
-        try:
-            with open(f"{self.folder}/log", errors="replace") as file:
-                return "".join(file.readlines()[-count:])
-        except OSError:
-            return ""
+        return self.server.tail(count)
 
     def address(self):
         return self.network.address(self.n), CLIENT
@@ -150,8 +91,7 @@ class Member:
         return word(self.address(), command, wait)
 
     def mode(self):
-        found = re.search(r"^Mode: (\w+)", self.word("srvr"), re.M)
-        return found.group(1) if found else ""
+        return mode(self.address())
 
     def digests(self):
         """zxid -> digest of the tree, of those it keeps."""

@@ -20,10 +20,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { PAGE = 4096, LOG_BYTES = 16 << 20, BUFFER_BYTES = 1 << 20, SOCKETS = 256, DEPTH = 2048, PROPOSALS = 8192, LEADER = 3 };
+enum { PAGE = 4096, LOG_BYTES = 16 << 20, BUFFER_BYTES = 64 << 20, SOCKETS = 512, DEPTH = 2048, PROPOSALS = 8192, LEADER = 3 };
 enum { CREATE = 1, GET_DATA = 4, SET_DATA = 5, GET_CHILDREN2 = 12, MULTI = 14, CREATE2 = 15, CLOSE_SESSION = -11 };
 enum { DATA_BYTES = 100, STAT_BYTES = 68, MULTI_HEADER_BYTES = 9, REPLY_HEADER_BYTES = 16, CONNECT_REPLY_BYTES = 37 };
 enum { REQUEST = 1, PROPOSAL, ACK, COMMIT };
@@ -31,7 +32,7 @@ enum { REQUEST = 1, PROPOSAL, ACK, COMMIT };
 /* `member` and `client` identify the socket that waits for the write. */
 struct packet { int type, zxid, member, client; };
 struct reply { int xid, op, bytes; };
-struct buffer { int length; char bytes[BUFFER_BYTES]; };
+struct buffer { int length; char *bytes; };
 
 static struct connection {
     bool is_peer, has_session, is_closing;
@@ -87,13 +88,24 @@ static void flush_clients(void) {
     while (unsent_count) flush(unsent[--unsent_count]);
 }
 
+/* All peers share the output buffer of the first. A follower must not block, because the leader may be blocked in a send to it. */
 static void flush_peers(void) {
-    for (int i = 0; i < peer_count; i++) flush(peers[i]);
+    struct buffer *out = &connections[peers[0]].out;
+    if (!out->length) return;
+
+    int sent = 0;
+    for (int i = 0; i < peer_count; i++) {
+        sent = send(peers[i], out->bytes, out->length, MSG_NOSIGNAL | (is_follower ? MSG_DONTWAIT : 0));
+        if (sent < 0 && errno == EAGAIN) return;
+        require(checked(sent) == out->length || is_follower, "short write to a follower");
+    }
+
+    out->length -= sent;
+    memmove(out->bytes, out->bytes + sent, out->length);
 }
 
 static void queue_for_peers(struct packet packet, const char *body, int bytes) {
-    for (int i = 0; i < peer_count; i++)
-        memcpy(mempcpy(append_frame(peers[i], sizeof packet + bytes), &packet, sizeof packet), body, bytes);
+    if (peer_count) memcpy(mempcpy(append_frame(peers[0], sizeof packet + bytes), &packet, sizeof packet), body, bytes);
 }
 
 static bool is_write(int op) { return op == CREATE || op == CREATE2 || op == SET_DATA || op == MULTI; }
@@ -224,8 +236,17 @@ static void finish_batch(void) {
     flush_clients();
 }
 
+/* Only the pages that are used take memory. */
+static void map_once(struct buffer *buffer) {
+    if (buffer->bytes) return;
+    buffer->bytes = mmap(NULL, BUFFER_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    require(buffer->bytes != MAP_FAILED, "cannot map a buffer");
+}
+
 static int watch(int fd, unsigned events) {
     require(checked(fd) < SOCKETS, "too many connections");
+    map_once(&connections[fd].in);
+    map_once(&connections[fd].out);
     checked(setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)));
     checked(epoll_ctl(poller, EPOLL_CTL_ADD, fd, &(struct epoll_event){events, {.fd = fd}}));
     return fd;
@@ -260,7 +281,7 @@ static void join_ensemble(int leader_port) {
     is_follower = myid != LEADER;
     if (is_follower) peers[peer_count++] = connect_to(leader_port);
     else for (int listener = listen_on(leader_port); peer_count < 2;) peers[peer_count++] = accept(listener, NULL, NULL);
-    for (int i = 0; i < peer_count; i++) connections[watch(peers[i], EPOLLIN | EPOLLET)].is_peer = true;
+    for (int i = 0; i < peer_count; i++) connections[watch(peers[i], EPOLLIN | (is_follower ? EPOLLOUT : 0) | EPOLLET)].is_peer = true;
 }
 
 static void open_log(const char *directory) {
@@ -269,8 +290,8 @@ static void open_log(const char *directory) {
     mkdir("version-2", 0700);
     log_file = open("version-2", O_TMPFILE | O_WRONLY | O_DIRECT | O_DSYNC, 0600);
     if (log_file < 0) err(1, "cannot open a file for direct I/O in %s", directory);
-    memset(log_buffer, 1, BUFFER_BYTES);
-    for (int offset = 0; offset < LOG_BYTES; offset += BUFFER_BYTES) checked(pwrite(log_file, log_buffer, BUFFER_BYTES, offset));
+    memset(log_buffer, 1, LOG_BYTES);
+    checked(pwrite(log_file, log_buffer, LOG_BYTES, 0));
 }
 
 int main(int argc, char **argv) {

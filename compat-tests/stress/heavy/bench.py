@@ -12,20 +12,17 @@ import multiprocessing
 import os
 import re
 import resource
-import shlex
-import subprocess
 import sys
 import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness.programs import COMPAT, Program
+from harness.server import SETTINGS, Server
+from lib.free_ports import free_ports
 from workloads import WORKLOADS, Ports, Workload, connect, zk
-
-LIB = Path(__file__).resolve().parents[2] / "lib"
-sys.path.insert(0, str(LIB))
-
-from free_ports import free_ports
 
 RUN_LIMIT_S = 40
 # Exit code of a heavy client that the server has closed or refused, which is a legitimate response.
@@ -49,17 +46,6 @@ def cpu_ms(pid: int) -> float:
 def memory_mb(pid: int, name: str) -> float:
     found = re.search(rf"{name}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
     return int(found[1]) * 1024 / 1e6 if found else 0
-
-
-def start(command: list[str], directory: Path, ports: Ports, settings: dict[str, str]) -> subprocess.Popen[bytes]:
-    lines = {"dataDir": directory, "tickTime": 2000, "clientPort": ports.client, "clientPortAddress": "127.0.0.1",
-             "admin.serverPort": ports.admin, "admin.serverAddress": "127.0.0.1", "maxClientCnxns": 0,
-             "4lw.commands.whitelist": "*", **settings}
-    (directory / "zoo.cfg").write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
-    # Java gets the heap of zkServer.sh and its optimizing compiler.
-    environment = {**os.environ, "SERVER_JVMFLAGS": "-Xmx1000m -XX:TieredStopAtLevel=4"}
-    with open(directory / "server.log", "w") as log:
-        return subprocess.Popen([*command, directory / "zoo.cfg"], stdout=log, stderr=log, env=environment)
 
 
 def run_heavy(workload: Workload, ports: Ports) -> None:
@@ -103,19 +89,17 @@ def observe(workload: Workload, ports: Ports, pid: int, result: Result) -> None:
 
 
 def measure(command: list[str], workload: Workload, result: Result) -> None:
-    ports = Ports(*free_ports(2))
     with tempfile.TemporaryDirectory(prefix="oxkeeper-heavy-") as directory:
-        server = start(command, Path(directory), ports, workload.settings)
-        try:
-            deadline = time.monotonic() + 300
-            while not zk.mode(ports.client):
-                if server.poll() is not None or time.monotonic() > deadline:
-                    sys.exit(f"{shlex.join(command)} does not start:\n{Path(directory, 'server.log').read_text()}")
-                time.sleep(0.05)
+        server = Server(Program(tuple(command)), directory)
+        ports = Ports(server.port, *free_ports(1))
+        admin = {"admin.enableServer": "true", "admin.serverAddress": server.host, "admin.serverPort": ports.admin}
+        server.configure({**SETTINGS, **admin, **workload.settings})
+        # Java gets the heap of zkServer.sh and its optimizing compiler.
+        server.environment = {"SERVER_JVMFLAGS": "-Xmx1000m -XX:TieredStopAtLevel=4"}
+
+        with server:
+            server.wait_for_mode(300)
             observe(workload, ports, server.pid, result)
-        finally:
-            server.kill()
-            server.wait()
 
 
 def cells(result: Result) -> str:
@@ -133,7 +117,7 @@ def main() -> None:
     if unknown := set(options.workloads) - {workload.name for workload in WORKLOADS}:
         parser.error(f"no such workload: {', '.join(sorted(unknown))}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    servers = {"Oxkeeper": [options.oxkeeper, "server"]} | ({} if options.no_java else {"Java": [str(LIB / "java-server")]})
+    servers = {"Oxkeeper": [options.oxkeeper, "server"]} | ({} if options.no_java else {"Java": [str(COMPAT / "lib/java-server")]})
     print("| Heavy client |" + "".join(f" {name}: wait, CPU (elapsed) | {name}: memory |" for name in servers))
     print("|---|" + "--:|--:|" * len(servers))
     for workload in WORKLOADS:

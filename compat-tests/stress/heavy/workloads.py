@@ -4,16 +4,12 @@ import contextlib
 import gzip
 import socket
 import struct
-import sys
 import time
 import urllib.request
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "ensemble"))
-
-import zk
+from harness import client as zk
 
 INT, LONG = struct.Struct(">i").pack, struct.Struct(">q").pack
 CREATE, EXISTS, GET_DATA, SET_DATA, GET_CHILDREN, SET_WATCHES, GET_ALL_CHILDREN_NUMBER, ADD_WATCH = 1, 3, 4, 5, 8, 101, 104, 106

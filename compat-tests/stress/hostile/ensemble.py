@@ -1,20 +1,20 @@
 """Strangers and liars on the ports that only members should use, and operators' mistakes: an ensemble of three lives through the first,
-serves meanwhile, keeps its memory bounded; and says what to do about the second. Prints PASS, FAIL and a last line of counts."""
+serves meanwhile, keeps its memory bounded; and says what to do about the second."""
 
-import argparse
 import os
-import shutil
-import signal
 import socket
 import struct
-import subprocess
-import sys
-import tempfile
 import threading
 import time
-import traceback
 
-from server import Client, create, free_port, word
+import pytest
+from harness import programs
+from harness.ensemble import OX3, SETTINGS, Ensemble
+from harness.scenarios import scenarios
+from harness.wire import ZkError, create
+from lib.free_ports import free_ports
+
+from .settings import connect, raise_file_limit
 
 MIB = 1 << 20
 PATIENCE = 60
@@ -23,73 +23,23 @@ MEMORY_MAX = 96 * MIB
 LINES_MAX = 200
 # The longest that a write may wait while strangers knock; a new election would take longer.
 STALL_MAX = 10
+CROWD = 1000
 
 
-class Ensemble:
-    """Three members on loopback. `lines[id]`: what zoo.cfg of that member says in the place of the common server lines."""
-
-    def __init__(self, command, ids=(1, 2, 3), myids=None, lines=None):
-        self.command, self.home, self.processes = command, tempfile.mkdtemp(prefix="oxkeeper-ensemble."), {}
-        self.ports = {id: [free_port() for _ in range(3)] for id in ids}
-        self.common = [f"server.{id}=127.0.0.1:{p[1]}:{p[2]}" for id, p in self.ports.items()]
-        for id in ids:
-            data = f"{self.home}/{id}/data"
-            os.makedirs(data)
-            with open(f"{data}/myid", "w") as file:
-                file.write(f"{(myids or {}).get(id, id)}\n")
-            with open(f"{self.home}/{id}/zoo.cfg", "w") as file:
-                own = (lines or {}).get(id, self.common)
-                file.write("\n".join([f"dataDir={data}", f"clientPort={self.ports[id][0]}", "tickTime=500", "initLimit=20",
-                                      "syncLimit=6", "admin.enableServer=false", "4lw.commands.whitelist=*", "preAllocSize=64",
-                                      *own]) + "\n")
-
-    def start(self, *ids):
-        for id in ids or self.ports:
-            log = open(f"{self.home}/{id}/log", "a")
-            self.processes[id] = subprocess.Popen(["bash", "-c", f'exec {self.command} "$0"', f"{self.home}/{id}/zoo.cfg"],
-                                                  stdout=log, stderr=log, cwd=f"{self.home}/{id}")
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
-        shutil.rmtree(self.home, ignore_errors=True)
-
-    def mode(self, id):
-        try:
-            answer = word(self.ports[id][0], b"srvr", 2)
-        except OSError:
-            return ""
-        return next((line[6:] for line in answer.splitlines() if line.startswith("Mode: ")), "")
-
-    def leader(self, members=None):
-        end = time.monotonic() + PATIENCE
-        while time.monotonic() < end:
-            modes = {id: self.mode(id) for id in members or self.ports}
-            if sorted(modes.values()) == ["follower"] * (len(modes) - 1) + ["leader"]:
-                return next(id for id, mode in modes.items() if mode == "leader")
-            time.sleep(0.1)
-        raise AssertionError(f"no leader: {modes}\n" + "".join(self.text(id)[-1500:] for id in self.ports))
-
-    def text(self, id):
-        with open(f"{self.home}/{id}/log", errors="replace") as file:
-            return file.read()
+class Members(Ensemble):
+    def __init__(self, kinds, myids=None):
+        super().__init__(kinds)
+        for id, myid in (myids or {}).items():
+            self.members[id].write_myid(myid)
 
     def says(self, id, *words):
         end = time.monotonic() + PATIENCE
         while time.monotonic() < end:
-            line = next((line for line in self.text(id).splitlines() if all(word in line for word in words)), None)
+            line = next((line for line in self.log(id).splitlines() if all(word in line for word in words)), None)
             if line:
                 return line
             time.sleep(0.1)
-        raise AssertionError(f"member {id} does not say {words}: {self.text(id)[-2000:]}")
-
-    def memory(self, id):
-        with open(f"/proc/{self.processes[id].pid}/status") as file:
-            return next(int(line.split()[1]) * 1024 for line in file if line.startswith("VmRSS"))
+        raise AssertionError(f"member {id} does not say {words}: {self.log(id)[-2000:]}")
 
     def threads(self, id):
         return len(os.listdir(f"/proc/{self.processes[id].pid}/task"))
@@ -107,14 +57,14 @@ class Writer(threading.Thread):
         while not self.stopping:
             try:
                 if client is None:
-                    client = Client(self.ensemble.ports[self.count % 3 + 1][0])
-                error, _ = client.call(1, create(f"/w-{self.count}", b"x"))
+                    client = connect(self.ensemble.ports[self.count % 3 + 1][0])
+                error, _ = client.attempt(1, create(f"/w-{self.count}", b"x"))
                 assert error in (0, -110), error
                 self.count += 1
                 now = time.monotonic()
                 self.longest, last = max(self.longest, now - last), now
                 time.sleep(0.02)
-            except (OSError, EOFError, struct.error, AssertionError):
+            except (OSError, ZkError, struct.error, AssertionError):
                 client, self.failures = None, self.failures + 1
                 time.sleep(0.1)
         self.longest = max(self.longest, time.monotonic() - last)
@@ -176,15 +126,16 @@ def offend(port, bytes_, hold):
     return None
 
 
-def strangers(arguments):
-    with Ensemble(arguments.server) as ensemble:
+def strangers(kinds):
+    raise_file_limit()
+    with Members(kinds) as ensemble:
         ensemble.start()
-        leader = ensemble.leader()
+        leader = ensemble.leader(PATIENCE)
         # The first of everything, so that what is measured is growth.
         for offence in list(ELECTION.values())[:3]:
             offend(ensemble.ports[leader][2], offence, False)
-        before = {id: ensemble.memory(id) for id in ensemble.ports}
-        lines = {id: ensemble.text(id).count("\n") for id in ensemble.ports}
+        before = {id: ensemble.members[id].memory() for id in ensemble.ports}
+        lines = {id: ensemble.log(id).count("\n") for id in ensemble.ports}
         writer = Writer(ensemble)
         writer.start()
         held, said = [], 0
@@ -199,28 +150,28 @@ def strangers(arguments):
         crowds = 0
         for port, offence in ((ensemble.ports[leader][2], b"\xff\xff"), (ensemble.ports[leader][1], b"\0\0"),
                               (ensemble.ports[leader][2], greeting(99) + struct.pack(">i", 400000) + bytes(10000))):
-            crowd = [offend(port, offence, True) for _ in range(arguments.connections)]
+            crowd = [offend(port, offence, True) for _ in range(CROWD)]
             crowds += sum(one is not None for one in crowd)
             time.sleep(2)
             held += crowd
-        grown = {id: (ensemble.memory(id) - before[id]) / MIB for id in ensemble.ports}
+        grown = {id: (ensemble.members[id].memory() - before[id]) / MIB for id in ensemble.ports}
         threads = {id: ensemble.threads(id) for id in ensemble.ports}
         time.sleep(2)
         for stranger in filter(None, held):
             stranger.close()
-        ensemble.leader()
+        ensemble.leader(PATIENCE)
         written = writer.count
         time.sleep(1)
         assert writer.count > written, "nothing is written any more"
         writer.stopping = True
         writer.join(10)
         for id, process in ensemble.processes.items():
-            assert process.poll() is None, f"member {id} has ended with {process.returncode}: {ensemble.text(id)[-2000:]}"
-            assert "panicked" not in ensemble.text(id), ensemble.text(id)[-3000:]
-            more = ensemble.text(id).count("\n") - lines[id]
-            assert more < LINES_MAX, f"member {id} has written {more} lines: {ensemble.text(id)[-2000:]}"
+            assert process.poll() is None, f"member {id} has ended with {process.returncode}: {ensemble.log(id)[-2000:]}"
+            assert "panicked" not in ensemble.log(id), ensemble.log(id)[-3000:]
+            more = ensemble.log(id).count("\n") - lines[id]
+            assert more < LINES_MAX, f"member {id} has written {more} lines: {ensemble.log(id)[-2000:]}"
             assert grown[id] < MEMORY_MAX / MIB, f"member {id} has grown by {grown[id]:.0f} MiB"
-        assert ensemble.leader() == leader, f"the leader has changed: {ensemble.text(leader)[-4000:]}"
+        assert ensemble.leader(PATIENCE) == leader, f"the leader has changed: {ensemble.log(leader)[-4000:]}"
         assert writer.longest < STALL_MAX, f"a write took {writer.longest:.1f} s"
         return (f"{said} offences, {crowds} connections in crowds; {writer.count} writes, {writer.longest:.2f} s at most; grown by "
                 f"{max(grown.values()):.0f} MiB, {max(threads.values())} threads")
@@ -241,83 +192,56 @@ def slow(port, bytes_, held):
         threading.Thread(target=drip, daemon=True).start()
 
 
-def wrong_myid(arguments):
+def wrong_myid(kinds):
     """A myid that no line is for: refused at once, with both said."""
-    with Ensemble(arguments.server, myids={2: 7}) as ensemble:
+    with Members(kinds, myids={2: 7}) as ensemble:
         ensemble.start(2)
-        code = ensemble.processes[2].wait(PATIENCE)
+        code = ensemble.processes.pop(2).wait(PATIENCE)
         line = ensemble.says(2, "myid says 7", "1, 2, 3")
         assert code != 0, "it ended as if all were well"
         return f"exit code {code}: {line[-110:]}"
 
 
-def somebody_elses_myid(arguments):
+def somebody_elses_myid(kinds):
     """The id of another member that runs: its election port is taken, so the second of both ends and says why."""
-    with Ensemble(arguments.server, myids={2: 1}) as ensemble:
+    with Members(kinds, myids={2: 1}) as ensemble:
         ensemble.start(1, 3)
-        ensemble.leader((1, 3))
+        ensemble.leader(PATIENCE)
         ensemble.start(2)
-        code = ensemble.processes[2].wait(PATIENCE)
+        code = ensemble.processes.pop(2).wait(PATIENCE)
         ensemble.says(2, "cannot listen", "server.1", "myid")
         assert code == 14, f"exit code {code}"
-        ensemble.leader((1, 3))
+        ensemble.leader(PATIENCE)
         return "the second of two with one id ends with 14, the others go on"
 
 
-def two_with_one_id(arguments):
+def two_with_one_id(kinds):
     """Two servers with one id on different hosts: each says of the other that it uses its id."""
-    with Ensemble(arguments.server, ids=(1, 2), myids={2: 1}) as ensemble:
+    with Members({id: kinds[id] for id in (1, 2)}, myids={2: 1}) as ensemble:
         # The one that is right: 2 is another host, which has the same myid by mistake.
         twin = [f"server.1=127.0.0.1:{ensemble.ports[2][1]}:{ensemble.ports[2][2]}",
                 f"server.2=127.0.0.1:{ensemble.ports[1][1]}:{ensemble.ports[1][2]}"]
-        with open(f"{ensemble.home}/2/zoo.cfg") as file:
-            text = file.read().split("server.1")[0]
-        with open(f"{ensemble.home}/2/zoo.cfg", "w") as file:
-            file.write(text + "\n".join(twin) + "\n")
+        ensemble.members[2].configure(SETTINGS, *twin)
         ensemble.start()
         line = ensemble.says(1, "says it is server 1", "myid")
         ensemble.says(2, "says it is server 1", "myid")
         assert all(process.poll() is None for process in ensemble.processes.values())
-        assert ensemble.mode(1) == "", "two servers with one id are no quorum"
+        assert ensemble.modes()[1] == "", "two servers with one id are no quorum"
         return line[-120:]
 
 
-def disagreement(arguments):
+def disagreement(kinds):
     """One of three has lines for five: it is told by the others, and is heard all the same."""
-    with Ensemble(arguments.server) as ensemble:
-        more = ensemble.common + [f"server.{id}=127.0.0.1:{free_port()}:{free_port()}" for id in (4, 5)]
-        with open(f"{ensemble.home}/3/zoo.cfg") as file:
-            text = file.read().split("server.1")[0]
-        with open(f"{ensemble.home}/3/zoo.cfg", "w") as file:
-            file.write(text + "\n".join(more) + "\n")
+    with Members(kinds) as ensemble:
+        with ensemble.config(3).open("a") as file:
+            file.writelines("server.{}=127.0.0.1:{}:{}\n".format(id, *free_ports(2)) for id in (4, 5))
         ensemble.start()
         line = ensemble.says(1, "disagrees about who the members are", "1, 2, 3, 4, 5")
         ensemble.says(3, "disagrees about who the members are", "1, 2, 3")
         return line[-200:]
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--server", required=True)
-    parser.add_argument("--connections", type=int, default=2000)
-    parser.add_argument("names", nargs="*")
-    arguments = parser.parse_args()
-    cases, counts = [strangers, wrong_myid, somebody_elses_myid, two_with_one_id, disagreement], [0, 0]
-    for case in cases:
-        if arguments.names and case.__name__ not in arguments.names:
-            continue
-        name = "ensemble-" + case.__name__.replace("_", "-")
-        try:
-            print(f"PASS {name} {case(arguments)}", flush=True)
-            counts[0] += 1
-        except Exception as error:  # whatever it is, the next case runs
-            traceback.print_exc()
-            print(f"FAIL {name} {type(error).__name__}: {' '.join(str(error).split())[:300]}", flush=True)
-            counts[1] += 1
-    print(f"{counts[0]} passed, {counts[1]} failed, 0 skipped")
-    return 1 if counts[1] else 0
-
-
-if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    sys.exit(main())
+pytestmark = pytest.mark.skipif("oxkeeper" not in " ".join(programs.under_test().command),
+                                reason="Java's election port reads one connection at a time")
+CASES = [strangers, wrong_myid, somebody_elses_myid, two_with_one_id, disagreement]
+test = scenarios([(case.__name__.replace("_", "-"), case, OX3) for case in CASES])

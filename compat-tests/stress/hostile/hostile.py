@@ -1,18 +1,20 @@
 """Strangers, liars and the slow: a server lives through them, keeps its memory bounded, says one line for each offence,
 and serves the others meanwhile. What a single bad frame is answered is compared with offences.txt, which the Java server
-wrote (`--record`). Prints PASS, FAIL and a last line of counts."""
+wrote (`python3 -m stress.hostile.hostile`)."""
 
-import argparse
 import os
 import resource
 import selectors
 import struct
-import sys
 import threading
 import time
-import traceback
 
-from server import Client, Server, create, frame, hello, request, string
+import pytest
+from harness import programs
+from harness.wire import create, hello, request
+from harness.wire import text as frame, text as string
+
+from .settings import connect, raise_file_limit, standalone
 
 HUGE = 0x7FFFFFFF
 MIB = 1 << 20
@@ -22,6 +24,8 @@ VALUE = 32 << 10
 OUTPUT_MAX = (64 << 10) + VALUE
 # Requests of a slow reader: their answers are far more than a kernel buffers for a window of 16 KB.
 ASKED = 100
+# Slow readers and half-open handshakes at a time.
+CONNECTIONS = min(int(os.environ.get("HOSTILE_CONNECTIONS") or 10_000), resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 500)
 
 
 def i(*numbers):
@@ -86,16 +90,16 @@ def outcome(client, sent, probe):
         client.socket.sendall(sent + (request(-2, 11) if probe else b""))
         if not probe:
             client.socket.settimeout(1.0)
-            answer = client.take()
+            answer = client.frame()
             return f"session-timeout {struct.unpack('>i', answer[4:8])[0]}"
         while True:
-            xid, _, error, _ = client.reply()
+            xid, _, error, _ = client.next_reply()
             if xid == -2:
                 return " ".join(codes + ["open"])
             codes.append(str(error))
     except TimeoutError:
         return "waiting" if not probe else " ".join(codes + ["silent"])
-    except (EOFError, OSError):
+    except OSError:
         return " ".join(codes + ["closed"])
 
 
@@ -103,10 +107,10 @@ def judge(server):
     first, behind = offences()
     lines = []
     for name, sent in first.items():
-        with Client(server.port, handshake=False) as client:
+        with connect(server.port, handshake=False) as client:
             lines.append(f"first {name}: {outcome(client, sent, False)}")
     for name, sent in behind.items():
-        with Client(server.port) as client:
+        with connect(server.port) as client:
             client.socket.settimeout(5)
             lines.append(f"behind {name}: {outcome(client, sent, True)}")
     return lines
@@ -117,16 +121,16 @@ class Bystander(threading.Thread):
 
     def __init__(self, port):
         super().__init__(daemon=True)
-        self.client, self.ended, self.calls, self.longest, self.why = Client(port), False, 0, 0.0, None
-        self.client.call(1, create("/bystander"))
+        self.client, self.ended, self.calls, self.longest, self.why = connect(port), False, 0, 0.0, None
+        self.client.attempt(1, create("/bystander"))
 
     def run(self):
         try:
             while not self.ended:
                 start = time.monotonic()
                 data = str(self.calls).encode()
-                assert self.client.call(5, string("/bystander") + string(data) + i(-1))[0] == 0
-                error, body = self.client.call(4, string("/bystander") + b"\0")
+                assert self.client.attempt(5, string("/bystander") + string(data) + i(-1))[0] == 0
+                error, body = self.client.attempt(4, string("/bystander") + b"\0")
                 assert error == 0 and body[4:4 + len(data)] == data, (error, body, data)
                 self.longest = max(self.longest, time.monotonic() - start)
                 self.calls += 1
@@ -143,8 +147,8 @@ class Bystander(threading.Thread):
 # ---- the cases -----------------------------------------------------------------------------------
 
 
-def bad_frames(server, arguments):
-    before = server.text().count("\n")
+def bad_frames(server):
+    before = server.output().count("\n")
     lines = judge(server)
     with open(os.path.join(os.path.dirname(__file__), "offences.txt")) as file:
         expected = dict(line.rstrip("\n").split(": ", 1) for line in file if line.strip() and line[0] != "#")
@@ -153,33 +157,33 @@ def bad_frames(server, arguments):
         name, got = line.split(": ", 1)
         if expected.get(name) != got:
             wrong.append(f"{name}: {got}, expected {expected.get(name)}")
-    said = server.text().count("\n") - before
+    said = server.output().count("\n") - before
     assert not wrong, f"{len(wrong)} of {len(lines)}: " + "; ".join(wrong[:8])
     assert said <= len(lines) + 5, f"{said} log lines for {len(lines)} offences"
     return f"{len(lines)} offences, {said} log lines"
 
 
-def large_multi(server, arguments):
+def large_multi(server):
     part = i(13) + b"\0" + i(-1) + string("/") + i(-1)
-    with Client(server.port) as client:
-        error, body = client.call(14, part * 100_000 + i(-1) + b"\1" + i(-1))
+    with connect(server.port) as client:
+        error, body = client.attempt(14, part * 100_000 + i(-1) + b"\1" + i(-1))
         assert error == 0 and len(body) == 9 * 100_001, (error, len(body))
         # One part that fails, at the very end.
-        error, body = client.call(14, part * 99_999 + i(13) + b"\0" + i(-1) + string("/no") + i(-1) + i(-1) + b"\1" + i(-1))
+        error, body = client.attempt(14, part * 99_999 + i(13) + b"\0" + i(-1) + string("/no") + i(-1) + i(-1) + b"\1" + i(-1))
         assert error == 0 and body[-13:-9] == i(-101), (error, body[-30:])
     return "100000 parts"
 
 
-def slow_readers(server, arguments):
+def slow_readers(server):
     """Each asks for far more than the kernel's buffers take, and reads nothing."""
-    count = arguments.connections
-    with Client(server.port) as client:
-        assert client.call(1, create("/value", b"v" * VALUE))[0] == 0
+    count = CONNECTIONS
+    with connect(server.port) as client:
+        assert client.attempt(1, create("/value", b"v" * VALUE))[0] == 0
     before = server.memory()
     asked = b"".join(request(n, 4, string("/value") + b"\0") for n in range(ASKED))
     readers, peak = [], before
     for _ in range(count):
-        reader = Client(server.port, receive_buffer=16384, timeout_ms=120000)
+        reader = connect(server.port, receive_buffer=16384, timeout_ms=120000)
         reader.socket.sendall(asked)
         readers.append(reader)
         if len(readers) % 500 == 0:
@@ -189,7 +193,7 @@ def slow_readers(server, arguments):
     # Those who begin to read get everything, in order.
     for reader in readers[::max(1, count // 20)]:
         for n in range(ASKED):
-            xid, _, error, body = reader.reply()
+            xid, _, error, body = reader.next_reply()
             assert (xid, error, len(body)) == (n, 0, VALUE + 72), (xid, error, len(body))
     for reader in readers:
         reader.socket.close()
@@ -198,53 +202,53 @@ def slow_readers(server, arguments):
     return f"{count} connections, {(peak - before) // 1024 // count} KiB each, bound {bound // count // 1024}"
 
 
-def pausing_readers(server, arguments):
+def pausing_readers(server):
     """Readers of equal and of different large znodes pause in the middle of the reply. None is closed or holds up another."""
     values = [bytes([n]) * 900_000 for n in range(50)]
-    with Client(server.port) as client:
+    with connect(server.port) as client:
         for n, value in enumerate(values):
-            assert client.call(1, create(f"/large-{n}", value))[0] == 0
+            assert client.attempt(1, create(f"/large-{n}", value))[0] == 0
 
-    readers = [(Client(server.port, receive_buffer=65536, timeout_ms=120000), n) for n in [*range(50), *[0] * 50]]
+    readers = [(connect(server.port, receive_buffer=65536, timeout_ms=120000), n) for n in [*range(50), *[0] * 50]]
     for reader, n in readers:
         reader.socket.sendall(request(1, 4, string(f"/large-{n}") + b"\0"))
     for reader, n in readers:
-        assert reader.read(24)[16:] == i(0, len(values[n]))
+        assert reader.exactly(24)[16:] == i(0, len(values[n]))
     time.sleep(3)
 
     for reader, n in readers:
         with reader:
-            assert reader.read(len(values[n]) + 68)[:-68] == values[n]
-            assert reader.call(3, string("/") + b"\0")[0] == 0
+            assert reader.exactly(len(values[n]) + 68)[:-68] == values[n]
+            assert reader.attempt(3, string("/") + b"\0")[0] == 0
     return f"{len(readers)} connections"
 
 
-def writes_before_it_reads(server, arguments):
+def writes_before_it_reads(server):
     """As kazoo with many calls at once: neither answers nor requests fit into the kernel's buffers, and it is stuck in a write."""
     value, count = b"w" * 900_000, 40
-    with Client(server.port) as client:
-        assert client.call(1, create("/both-ways", value))[0] == 0
+    with connect(server.port) as client:
+        assert client.attempt(1, create("/both-ways", value))[0] == 0
         client.socket.sendall(b"".join(request(n, 4, string("/both-ways") + b"\0") for n in range(count)))
         for n in range(count, 2 * count):
             client.socket.sendall(request(n, 5, string("/both-ways") + string(value) + i(-1)))
         for n in range(2 * count):
-            xid, _, error, _ = client.reply()
+            xid, _, error, _ = client.next_reply()
             assert (xid, error) == (n, 0), (xid, error)
     return f"{count * len(value) // MIB} MiB each way"
 
 
-def half_open(server, arguments):
+def half_open(server):
     """Connections that say nothing, or half of a hello, are let go after a while, and cost little."""
-    before, count = server.memory(), arguments.connections
+    before, count = server.memory(), CONNECTIONS
     connections = []
     for n in range(count):
-        client = Client(server.port, handshake=False)
+        client = connect(server.port, handshake=False)
         client.socket.sendall(hello()[:n % 45])
         connections.append(client)
     grown = server.memory() - before
     assert grown < count * 16 * 1024 + 32 * MIB, f"{grown // MIB} MiB more for {count} connections"
-    with Client(server.port) as client:
-        assert client.call(3, string("/") + b"\0")[0] == 0
+    with connect(server.port) as client:
+        assert client.attempt(3, string("/") + b"\0")[0] == 0
     deadline, waiting = time.monotonic() + 40, selectors.DefaultSelector()
     for client in connections:
         waiting.register(client.socket, selectors.EVENT_READ)
@@ -259,64 +263,64 @@ def half_open(server, arguments):
     return f"{count} connections, {grown // 1024 // count} KiB each, all closed by the server"
 
 
-def byte_by_byte(server, arguments):
-    with Client(server.port, handshake=False) as client:
+def byte_by_byte(server):
+    with connect(server.port, handshake=False) as client:
         for byte in hello() + request(1, 1, create("/slowly", b"x", 1)) + request(2, 4, string("/slowly") + b"\0"):
             client.socket.sendall(bytes([byte]))
             time.sleep(0.001)
-        assert len(client.take()) == 37
-        assert client.reply()[:3:2] == (1, 0)
-        assert client.reply()[:3:2] == (2, 0)
+        assert len(client.frame()) == 37
+        assert client.next_reply()[:3:2] == (1, 0)
+        assert client.next_reply()[:3:2] == (2, 0)
     return ""
 
 
-def many_watches(server, arguments):
+def many_watches(server):
     before, count = server.memory(), 100_000
-    with Client(server.port) as client:
+    with connect(server.port) as client:
         for start in range(0, count, 1000):
             client.socket.sendall(b"".join(request(n, 3, string(f"/watched-{n}") + b"\1") for n in range(start, start + 1000)))
             for n in range(start, start + 1000):
-                assert client.reply()[:3:2] == (n, -101)
+                assert client.next_reply()[:3:2] == (n, -101)
         grown = server.memory() - before
         assert grown < 100 * MIB, f"{grown // MIB} MiB for {count} watches"
-        with Client(server.port) as other:
-            assert other.call(1, create("/watched-4711", b"", 1))[0] == 0
-        client.call(3, string("/") + b"\0")
+        with connect(server.port) as other:
+            assert other.attempt(1, create("/watched-4711", b"", 1))[0] == 0
+        client.attempt(3, string("/") + b"\0")
         assert (1, "/watched-4711") in client.events, client.events
     return f"{grown // count} bytes each"
 
 
-def unread_events(server, arguments):
+def unread_events(server):
     """A client that does not read its events is let go, before they fill the memory."""
-    before, reader = server.memory(), Client(server.port, receive_buffer=16384)
+    before, reader = server.memory(), connect(server.port, receive_buffer=16384)
     name = "/e" + "x" * 2000
-    reader.call(106, string("/") + i(1))
-    with Client(server.port) as writer:
-        assert writer.call(1, create(name))[0] == 0
+    reader.attempt(106, string("/") + i(1))
+    with connect(server.port) as writer:
+        assert writer.attempt(1, create(name))[0] == 0
         body = string(name) + string(b"") + i(-1)
         peak = before
         for _ in range(40):
             writer.socket.sendall(b"".join(request(n, 5, body) for n in range(400)))
             for _ in range(400):
-                assert writer.reply()[2] == 0
+                assert writer.next_reply()[2] == 0
             peak = max(peak, server.memory())
-        writer.call(2, string(name) + i(-1))
+        writer.attempt(2, string(name) + i(-1))
     reader.socket.close()
     assert peak - before < 96 * MIB, f"{(peak - before) // MIB} MiB more"
     return f"{40 * 400} events of 2 KB, {(peak - before) // MIB} MiB more"
 
 
-def connect_storm(server, arguments):
+def connect_storm(server):
     """Many at once, half of which leave without a word."""
     start, served = time.monotonic(), 0
 
     def storm():
         nonlocal served
         for n in range(500):
-            client = Client(server.port, handshake=False)
+            client = connect(server.port, handshake=False)
             client.socket.sendall(hello())
             if n % 2:
-                assert len(client.take()) == 37
+                assert len(client.frame()) == 37
                 served += 1
             client.socket.close()
     threads = [threading.Thread(target=storm) for _ in range(8)]
@@ -332,54 +336,30 @@ CASES = [bad_frames, large_multi, byte_by_byte, many_watches, unread_events, con
          pausing_readers, writes_before_it_reads, half_open]
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--server", required=True, help="shell command to which the path of a zoo.cfg is appended")
-    parser.add_argument("--connections", type=int, default=10_000)
-    parser.add_argument("--record", action="store_true", help="print the outcomes of the offences, and end")
-    parser.add_argument("cases", nargs="*")
-    arguments = parser.parse_args()
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    arguments.connections = min(arguments.connections, hard - 500)
-    if arguments.record:
-        with Server(arguments.server, flags=FLAGS) as server:
-            print("\n".join(judge(server)))
-        return 0
-    passed = failed = 0
-    with Server(arguments.server, flags=FLAGS) as server:
-        for case in CASES:
-            name = case.__name__.replace("_", "-")
-            if arguments.cases and name not in arguments.cases:
-                continue
-            try:
-                start, bystander = time.monotonic(), Bystander(server.port)
-                bystander.start()
-                try:
-                    text = case(server, arguments)
-                finally:
-                    why = bystander.finish()
-                assert why is None, f"another client was not served: {why}"
-                assert bystander.longest < 10, f"another client waited {bystander.longest:.1f} s"
-                assert server.process.poll() is None, "the server has ended"
-                passed += 1
-                print(f"PASS hostile-{name} {text} ({time.monotonic() - start:.1f} s, another client waited "
-                      f"{bystander.longest * 1000:.0f} ms at most)", flush=True)
-            except Exception as error:
-                failed += 1
-                print(f"FAIL hostile-{name} {error!r}", flush=True)
-                traceback.print_exc()
-                print(server.text()[-1500:], file=sys.stderr)
-                if server.process.poll() is not None:
-                    print(server.text()[-3000:], file=sys.stderr)
-                    break
-        panics = server.text().count("panicked")
-        if panics:
-            failed += 1
-            print(f"FAIL hostile-log {panics} panics")
-    print(f"{passed} passed, {failed} failed, 0 skipped")
-    return int(failed > 0)
+@pytest.fixture(scope="module")
+def server():
+    raise_file_limit()
+    with standalone(programs.under_test(), FLAGS) as server:
+        yield server
+        assert server.output().count("panicked") == 0, server.tail()
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.__name__.replace("_", "-"))
+def test(case, server, record_property):
+    bystander = Bystander(server.port)
+    bystander.start()
+    try:
+        summary = case(server)
+    finally:
+        why = bystander.finish()
+        print(server.tail())
+
+    assert why is None, f"another client was not served: {why}"
+    assert bystander.longest < 10, f"another client waited {bystander.longest:.1f} s"
+    assert server.is_running, "the server has ended"
+    record_property("summary", f"{summary} (another client waited {bystander.longest * 1000:.0f} ms at most)")
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    with standalone(programs.under_test(), FLAGS) as recorded:
+        print("\n".join(judge(recorded)))

@@ -23,11 +23,11 @@ import statistics
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
-import sandbox
-
-# isort: split
-from failures import FAILURES
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness import programs, sandbox
+from stress.partial.failures import FAILURES
 
 ROWS = [*FAILURES, "idle"]
 SERVERS = ["oxkeeper", "java", "etcd", "release"]
@@ -57,8 +57,8 @@ def servers_of(row: str, chosen: list[str]) -> list[str]:
 
 
 def build() -> str:
-    subprocess.run(["cargo", "build", "--locked", "--profile=quick", "--bin=oxkeeper", "--target-dir=target"], cwd=sandbox.ROOT, check=True)
-    return shlex.join([str(sandbox.ROOT / "target/quick/oxkeeper"), "server"])
+    subprocess.run(["cargo", "build", "--locked", "--profile=quick", "--bin=oxkeeper", "--target-dir=target"], cwd=programs.ROOT, check=True)
+    return shlex.join([str(programs.ROOT / "target/quick/oxkeeper"), "server"])
 
 
 def show(column: str, rounds: list[dict[str, float]]) -> str:
@@ -82,14 +82,17 @@ def main() -> int:
     if reason := sandbox.obstacle():
         sys.exit(reason)
     results: Results = {(row, server): [] for row in options.rows or ROWS for server in servers_of(row, options.servers)}
-    commands = {server: (options.oxkeeper or build()) if server == "oxkeeper" else sandbox.program(server)
+    commands = {server: (options.oxkeeper or build()) if server == "oxkeeper" else shlex.join(programs.installed(server))
                 for server in {server for _, server in results}}
+    if "etcd" in commands:
+        commands["etcd"] += " --config-file"
 
     def measure(key: tuple[str, str]) -> bool:
         row, server = key
         seconds = options.seconds or (IDLE_S if row == "idle" else FAILURES[row].seconds)
-        command = [sys.executable, sandbox.HERE / "measure.py", commands[server], server, row, str(seconds), str(options.sessions)]
-        done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
+        command = [sys.executable, "-m", "stress.partial.measure", server, row, str(seconds), str(options.sessions)]
+        environment = {**os.environ, "PYTHONPATH": str(programs.COMPAT), "SERVER_CMD": commands[server]}
+        done = subprocess.run(command, stdout=subprocess.PIPE, env=environment, check=False)
         if done.returncode:
             print(f"FAILED {row}, {server}", file=sys.stderr)
             return False

@@ -1,9 +1,4 @@
-#!/usr/bin/env python3
 """Kafka and Curator through partial failures, a rolling upgrade, and saturating load. Needs root.
-
-  checks.py OXKEEPER - [NAME...]
-
-The arguments and the last line are those of ensemble/scenario.py. run.sh runs several scenarios at a time.
 
   FAILURE_SECONDS     the time of each failure (default 30; 60 for slow-link)
   RELEASE_PROGRAM     a release, for rolling-upgrade (default: the commit RELEASE or 23a6941, built from git)
@@ -14,7 +9,6 @@ The arguments and the last line are those of ensemble/scenario.py. run.sh runs s
 import itertools
 import json
 import os
-import shlex
 import signal
 import subprocess
 import sys
@@ -23,18 +17,19 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-import sandbox
+import pytest
+from harness import programs, sandbox
+from harness.admin import move_leader
+from harness.client import Client, mode, word
+from harness.ensemble import OX3, Kinds
+from harness.load import check_everything
+from harness.scenarios import scenarios
+from harness.server import wait_for
 
-# isort: split
-import scenario
-from admin import move_leader
-from cluster import RECOVERY_S, Cluster
-from failures import FAILURES, Failure, frozen
-from probes import Creator, Session, Writer
-from scenario import COMMANDS, OX3, check_everything, wait_for
-from zk import Client, mode, word
+from .cluster import RECOVERY_S, Cluster
+from .failures import FAILURES, Failure, frozen
+from .probes import Creator, Session, Writer
 
-Kinds = dict[int, str]
 ADMIN_PORT = 8080
 ADMIN = ("admin.enableServer=true", f"admin.serverPort={ADMIN_PORT}")
 KAFKA_SESSION_MS = 18000
@@ -58,7 +53,7 @@ def curator(failure: Failure, kinds: Kinds) -> str:
         hosts = [cluster.connect_string(sick), cluster.connect_string(healthy), cluster.connect_string()]
         log = Path(cluster.folder, "curator")
         with log.open("w") as file:
-            clients = subprocess.Popen([*shlex.split(COMMANDS["curator"]), *hosts], stdin=subprocess.PIPE, stdout=file, stderr=file)
+            clients = subprocess.Popen([*programs.installed("curator"), *hosts], stdin=subprocess.PIPE, stdout=file, stderr=file)
         wait_for(lambda: "ready\n" in log.read_text() or clients.poll() is not None, 300)
         endure(cluster, failure, sick)
         clients.communicate(timeout=RECOVERY_S)
@@ -72,7 +67,7 @@ def kafka(kinds: Kinds) -> str:
         end, log = Path(cluster.folder, "end"), Path(cluster.folder, "kafka")
         environment = {**os.environ, "ZK_CONNECT": cluster.connect_string(), "SESSION_MS": str(KAFKA_SESSION_MS)}
         with log.open("w") as file:
-            flow = subprocess.Popen([COMMANDS["kafka"], end], stdout=file, stderr=file, env=environment)
+            flow = subprocess.Popen([*programs.installed("kafka"), end], stdout=file, stderr=file, env=environment)
         wait_for(lambda: end.with_suffix(".flows").exists() or flow.poll() is not None, 300)
 
         def with_broker() -> list[int]:
@@ -141,7 +136,7 @@ def rolling_upgrade(kinds: Kinds) -> str:
 def saturation(kinds: Kinds) -> str:
     """Saturating load beside a compiler causes no election and closes no connection, even of the shortest sessions."""
     seconds = 60 * float(os.environ.get("SATURATION_MINUTES", "20"))
-    program, build = shlex.split(COMMANDS["ox"])[0], os.environ.get("COMPILER", CLEAN_BUILD)
+    program, build = programs.tool()[0], os.environ.get("COMPILER", CLEAN_BUILD)
     with Cluster(kinds) as cluster:
         data = [Path(cluster.folder, str(n), "data") for n in kinds]
 
@@ -149,7 +144,7 @@ def saturation(kinds: Kinds) -> str:
             return [(directory / "version-2/acceptedEpoch").read_text() for directory in data]
 
         sessions = [Session(cluster, n, timeout_s) for n in kinds for timeout_s in (4, 6, 18)]
-        compiler = subprocess.Popen(["sh", "-c", f"while {build or 'sleep 60'}; do :; done"], cwd=sandbox.ROOT, start_new_session=True,
+        compiler = subprocess.Popen(["sh", "-c", f"while {build or 'sleep 60'}; do :; done"], cwd=programs.ROOT, start_new_session=True,
                                     env={**os.environ, "CARGO_TARGET_DIR": f"{cluster.folder}/target"})
         first, operations = epochs(), 0
         loads = LOADS * max(1, round(seconds / LOAD_S / len(LOADS)))
@@ -175,24 +170,27 @@ def saturation(kinds: Kinds) -> str:
         return f"{operations} operations in {seconds:g} s, no election, no connection closed"
 
 
-def main() -> int:
-    scenario.SCENARIOS = [
-        ("kafka", kafka, OX3),
-        ("rolling-upgrade", rolling_upgrade, OX3),
-        *((f"curator-{name}", partial(curator, failure), OX3) for name, failure in FAILURES.items()),
-        ("saturation", saturation, OX3),
-    ]
-    names = sys.argv[3:] or [name for name, *_ in scenario.SCENARIOS]
-    if names != ["--list"]:
-        if reason := sandbox.obstacle():
-            print(f"SKIPPED {', '.join(names)}: {reason}\n0 passed, 0 failed, {len(names)} skipped")
-            return 0
-        for prefix, needed in (("kafka", "kafka"), ("curator", "curator"), ("rolling-upgrade", "release")):
-            if any(name.startswith(prefix) for name in names):
-                COMMANDS[needed] = sandbox.program(needed)
-        sandbox.enter()
-    return scenario.main()
+# Each scenario, and the program that must be installed before its sandbox cuts off the network.
+CHECKS = {
+    "kafka": (kafka, "kafka"),
+    "rolling-upgrade": (rolling_upgrade, "release"),
+    **{f"curator-{name}": (partial(curator, failure), "curator") for name, failure in FAILURES.items()},
+    "saturation": (saturation, "ox"),
+}
 
+
+def in_sandbox(name: str) -> str:
+    if reason := sandbox.obstacle():
+        pytest.skip(reason)
+
+    programs.named(CHECKS[name][1])
+    return subprocess.check_output([sys.executable, "-m", __name__, name], text=True).strip()
+
+
+# The variables set the duration.
+pytestmark = pytest.mark.timeout(0)
+test = scenarios([(name, in_sandbox, name) for name in CHECKS])
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sandbox.enter()
+    print(CHECKS[sys.argv[1]][0](OX3))

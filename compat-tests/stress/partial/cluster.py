@@ -1,12 +1,12 @@
 """Three members, each on its own test host, with the timeouts of the sample configuration."""
 
-from pathlib import Path
 from typing import Self
 
-import sandbox
-from hosts import Network
-from scenario import Ensemble, wait_for
-from zk import Client, ZkError
+from harness import programs
+from harness.client import Client, ZkError
+from harness.ensemble import Ensemble
+from harness.hosts import Hosts
+from harness.server import wait_for
 
 SETTINGS = ["tickTime=2000", "initLimit=10", "syncLimit=5", "maxClientCnxns=0", "preAllocSize=65536"]
 RECOVERY_S = 120
@@ -16,8 +16,8 @@ class Cluster(Ensemble):
     """With `slow_disks`, the members run under slow_disk.c."""
 
     def __init__(self, kinds: dict[int, str], slow_disks: bool = False, extra: tuple[str, ...] = ()) -> None:
-        self.slow_disk = sandbox.program("slow_disk") if slow_disks else None
-        self.network = Network(len(kinds))
+        self.slow_disks = slow_disks
+        self.network = Hosts(len(kinds))
         super().__init__(kinds, {n: (self.network.address(n),) for n in kinds}, [*SETTINGS, *extra])
         # The heap of zkServer.sh.
         self.environment["JVMFLAGS"] = "-Xmx1000m"
@@ -40,15 +40,9 @@ class Cluster(Ensemble):
     def others(self, *members: int) -> list[int]:
         return [n for n in self.kinds if n not in members]
 
-    def disk_control(self, n: int) -> Path:
-        return Path(self.folder, str(n), "disk-delay")
-
-    def server_command(self, n: int) -> list[str]:
-        return super().command(n)
-
-    def command(self, n: int) -> list[str]:
-        disk = [self.slow_disk, str(self.disk_control(n))] if self.slow_disk else []
-        return ["nsenter", f"--net=/run/netns/{self.network.host(n)}", *disk, *self.server_command(n)]
+    def prefix(self, n: int) -> list[str]:
+        disk = [*programs.installed("slow_disk"), str(self.members[n].disk_control)] if self.slow_disks else []
+        return self.network.prefix(n) + disk
 
     def serves(self, n: int) -> bool:
         try:

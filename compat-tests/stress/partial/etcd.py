@@ -7,17 +7,21 @@ import time
 from contextlib import closing
 from typing import Any
 
-from cluster import Cluster
-from scenario import COMMANDS
+from .cluster import Cluster
 
 
 class Etcd(Cluster):
-    def server_command(self, n: int) -> list[str]:
-        peers = {m: f"http://{self.network.address(m)}:{self.ports[m][1]}" for m in self.kinds}
-        clients = f"http://{self.connect_string(n)}"
-        return [COMMANDS["ox"], f"--name={n}", f"--listen-client-urls={clients}", f"--advertise-client-urls={clients}",
-                f"--listen-peer-urls={peers[n]}", f"--initial-advertise-peer-urls={peers[n]}",
-                "--initial-cluster=" + ",".join(f"{m}={url}" for m, url in peers.items())]
+    """SERVER_CMD is `etcd --config-file`."""
+
+    def __init__(self, kinds: dict[int, str], slow_disks: bool) -> None:
+        super().__init__(kinds, slow_disks)
+        peers = {n: f"http://{self.network.address(n)}:{self.ports[n][1]}" for n in kinds}
+        for n, member in self.members.items():
+            clients = f"http://{self.connect_string(n)}"
+            member.config.write_text(json.dumps({
+                "name": str(n), "data-dir": f"{member.data}/etcd", "listen-client-urls": clients, "advertise-client-urls": clients,
+                "listen-peer-urls": peers[n], "initial-advertise-peer-urls": peers[n], "enable-grpc-gateway": True,
+                "initial-cluster": ",".join(f"{m}={url}" for m, url in peers.items())}))
 
     def post(self, n: int, route: str, **body: str) -> dict[str, Any]:
         """Returns the reply, which is empty after an error."""

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
-from hosts import run
-from probes import Writer
+from harness import faults
+from harness.hosts import run
 
-if TYPE_CHECKING:
-    from cluster import Cluster
-
-HUNG_MS = 10**9
+from .cluster import Cluster
+from .probes import Writer
 
 
 @contextmanager
@@ -43,20 +39,17 @@ def cannot_send(cluster: Cluster, sick: int) -> Iterator[None]:
 
 
 @contextmanager
-def slow_disk(delay_ms: int, cluster: Cluster, sick: int) -> Iterator[None]:
-    control = cluster.disk_control(sick)
-    control.write_text(str(delay_ms))
-    yield
-    control.unlink()
-    assert control.with_suffix(".hit").exists(), "the disk has delayed no call"
-    control.with_suffix(".hit").unlink()
+def slow_disk(delay_s: float, cluster: Cluster, sick: int) -> Iterator[None]:
+    with faults.slow_disk(cluster.members[sick], delay_s):
+        yield
+
+    hit = cluster.members[sick].disk_control.with_suffix(".hit")
+    assert hit.exists(), "the disk has delayed no call"
+    hit.unlink()
 
 
-@contextmanager
-def frozen(cluster: Cluster, sick: int) -> Iterator[None]:
-    cluster.processes[sick].send_signal(signal.SIGSTOP)
-    yield
-    cluster.processes[sick].send_signal(signal.SIGCONT)
+def frozen(cluster: Cluster, sick: int) -> AbstractContextManager[None]:
+    return faults.paused(cluster.members[sick])
 
 
 @contextmanager
@@ -80,10 +73,10 @@ class Failure:
 FAILURES = {
     "slow-link": Failure(slow_link, etcd=False, seconds=60),
     "cannot-send": Failure(cannot_send, etcd=False),
-    "hung-disk-leader": Failure(partial(slow_disk, HUNG_MS), on_leader=True, disk=True),
-    "hung-disk-follower": Failure(partial(slow_disk, HUNG_MS), disk=True),
-    "slow-disk-leader": Failure(partial(slow_disk, 500), on_leader=True, disk=True),
-    "slow-disk-follower": Failure(partial(slow_disk, 500), disk=True),
+    "hung-disk-leader": Failure(partial(slow_disk, faults.HUNG_S), on_leader=True, disk=True),
+    "hung-disk-follower": Failure(partial(slow_disk, faults.HUNG_S), disk=True),
+    "slow-disk-leader": Failure(partial(slow_disk, 0.5), on_leader=True, disk=True),
+    "slow-disk-follower": Failure(partial(slow_disk, 0.5), disk=True),
     "frozen-leader": Failure(frozen, on_leader=True),
     "vanished-leader": Failure(vanished, on_leader=True),
 }

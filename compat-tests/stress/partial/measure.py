@@ -1,4 +1,4 @@
-"""measure.py COMMAND SERVER ROW SECONDS SESSIONS: one measurement of bench.py. Prints its figures as JSON."""
+"""measure.py SERVER ROW SECONDS SESSIONS: one measurement of bench.py, on SERVER_CMD. Prints its figures as JSON."""
 
 import itertools
 import json
@@ -12,15 +12,15 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from time import monotonic as now
 
-import sandbox
+from harness import sandbox
+from harness.client import Client
+from harness.ensemble import OX3
+from harness.wire import PING
 
-# isort: split
-from cluster import Cluster
-from etcd import Etcd, EtcdWriter
-from failures import FAILURES, Failure
-from probes import PING, Reader, Rival, Session, Writer
-from scenario import OX3
-from zk import Client
+from .cluster import Cluster
+from .etcd import Etcd, EtcdWriter
+from .failures import FAILURES, Failure
+from .probes import Reader, Rival, Session, Writer
 
 Figures = dict[str, float]
 WARMUP_S, PING_INTERVAL_S, OPENING_THREADS = 5, 10, 20
@@ -118,7 +118,7 @@ def idle(seconds: float, sessions: int) -> Figures:
 
 def main() -> None:
     sandbox.enter()
-    server, row, seconds, sessions = sys.argv[2:]
+    server, row, seconds, sessions = sys.argv[1:]
     measure = etcd_failure if server == "etcd" else zookeeper_failure
     print(json.dumps(idle(float(seconds), int(sessions)) if row == "idle" else measure(FAILURES[row], float(seconds))))
 

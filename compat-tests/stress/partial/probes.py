@@ -5,19 +5,15 @@ from __future__ import annotations
 import itertools
 import math
 import select
-import struct
 import threading
 import time
 from time import monotonic as now
-from typing import TYPE_CHECKING
 
-from zk import Client, ZkError
+from harness.client import Client, ZkError
+from harness.wire import EPHEMERAL, PING, SEQUENTIAL, SESSION_EXPIRED
 
-if TYPE_CHECKING:
-    from cluster import Cluster
+from .cluster import Cluster
 
-PING = struct.pack(">iii", 8, -2, 11)
-EPHEMERAL, SEQUENTIAL, SESSION_EXPIRED = 1, 2, -112
 # The Java client waits for a random time of up to 1 s. The mean makes runs comparable.
 RECONNECT_DELAY_S = 0.5
 
@@ -50,7 +46,7 @@ class Connection(Client):
         self.received = now()
         return frame
 
-    def call(self, op: int, body: bytes, xid: int | None = None) -> bytes:
+    def call(self, op: int, body: bytes = b"", xid: int | None = None) -> bytes:
         self.sent = now()
         reply = super().call(op, body, xid)
         self.last_zxid = max(self.last_zxid, self.zxid)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# programs.sh NAME: installs or builds a program that these tests need, once, and prints its command.
+# programs.sh NAME: installs or builds a program that the harness needs, once, and prints its command.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 set -eo pipefail
@@ -11,6 +11,22 @@ case "$1" in
     java)
         resolve zookeeper
         echo "$LIB/java-server" ;;
+    java38 | java310)
+        resolve "zookeeper-3.${1#java3}"
+        echo "env JAVA_POM=zookeeper-3.${1#java3} $LIB/java-server" ;;
+    kazoo)
+        install_kazoo
+        echo "$CACHE/kazoo-venv/bin/python" ;;
+    chdb)
+        # chdb-core is chdb without its DataFrame API. It is not pinned, so that the test notices a change of the protocol.
+        [ -x "$CACHE/chdb-venv/bin/pip" ] || python3 -m venv "$CACHE/chdb-venv"
+        "$CACHE/chdb-venv/bin/pip" -q install --upgrade --no-compile chdb-core >&2
+        echo "$CACHE/chdb-venv/bin/python" ;;
+    curator-load)
+        resolve curator
+        compile curator "$COMPAT/ensemble/curator-load"
+        echo "java ${JVM[*]} -Xmx128m -Dorg.slf4j.simpleLogger.defaultLogLevel=error -Dzookeeper.sasl.client=false" \
+            "-cp $CACHE/classes-curator-load:$(classpath curator)" ;;
     kafka)
         resolve zookeeper
         resolve kafka

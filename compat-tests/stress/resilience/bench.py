@@ -28,9 +28,9 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parents[3]
-sys.path.insert(0, str(ROOT / "compat-tests" / "ensemble"))
+sys.path.insert(0, str(ROOT / "compat-tests"))
 
-import zk
+from harness import client as zk
 
 members = argparse.Namespace(**runpy.run_path(str(ROOT / "scripts" / "bench-members")))
 bench = members.bench

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""The main figures in one run of about a quarter of an hour. Use an otherwise idle machine.
+"""The main figures in one run of about twenty minutes. Use an otherwise idle machine.
 
-The servers take turns at each load, with fsync on and values of 100 bytes. "s" is sessions, and "d" is outstanding requests
-per session. CPU time is the sum over all members, without Java's JIT compiler. docs/contributing/performance.md has the method.
+The servers take turns at each load, with fsync on. Values have 100 bytes unless a row states their size.
+"s" is sessions, and "d" is outstanding requests per session.
+CPU time is the sum over all members, without Java's JIT compiler. docs/contributing/performance.md has the method.
 
 oxkeeper   the build under test
 baseline   another build of Oxkeeper

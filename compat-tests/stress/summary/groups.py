@@ -16,7 +16,7 @@ from servers import Servers, Target, pids, shared
 
 T = TypeVar("T")
 # Creating the znodes of the large tree is most of its warm-up.
-JAVA_WARM_UP_MAX_S = {"ensemble": 150, "standalone": 40, "large": 12}
+JAVA_WARM_UP_MAX_S = {"ensemble": 150, "values": 60, "standalone": 40, "large": 12}
 # Single requests are too few to make the JIT compiler optimize their code soon.
 JAVA_WARM_UP_LOAD = "mixed -c 15 -d 16 --write-percent 50"
 # Turns on the large tree are longer, so that they include snapshots.
@@ -30,7 +30,8 @@ class Run:
         self.failed = False
 
     def measure(self, rows: list[Row]) -> None:
-        groups = {"ensemble": self.loads, "standalone": self.loads, "large": self.large, "empty": self.empty, "scaling": self.scale}
+        groups = {"ensemble": self.loads, "values": self.loads, "standalone": self.loads,
+                  "large": self.large, "empty": self.empty, "scaling": self.scale}
         for group, measure in groups.items():
             if chosen := [row for row in rows if row.group == group]:
                 with self.recording_failure(group), ExitStack() as stack:
@@ -56,7 +57,7 @@ class Run:
     def start(self, rows: list[Row], stack: ExitStack) -> dict[str, Target]:
         targets = {}
         for kind in self.kinds(*rows):
-            targets[kind] = self.servers.create(kind, 3 if rows[0].group == "ensemble" else 1, stack)
+            targets[kind] = self.servers.create(kind, 3 if rows[0].group in ("ensemble", "values") else 1, stack)
             targets[kind].start()
         return targets
 

@@ -26,7 +26,8 @@ class Row:
 
     def applies_to(self, kind: str) -> bool:
         if self.group == "scaling":
-            return kind in ("oxkeeper", "baseline")
+            # The floor shows how much of the open loop's p99 comes from the machine.
+            return kind in ("oxkeeper", "baseline") or (kind == "floor" and self.name == "scale-sessions")
         if kind == "floor":
             return bool(self.load) and not self.load.startswith(CLIENT_LOADS)
         return kind != "etcd" or bool(self.etcd_load)
@@ -38,9 +39,14 @@ ROWS = [
     Row("ensemble-set-d16", "ensemble", "three members, set s15 d16", "set -c 15 -d 16"),
     Row("ensemble-multi", "ensemble", "three members, multi of 10, s15 d4", "multi -c 15 -d 4 --multi-size 10"),
     Row("ensemble-read", "ensemble", "three members, linearizable read s15 d1 (sync + get; etcd: Range)", "sync-get 15", "etcd-get 15"),
+    Row("values-1k", "values", "three members, set of 1 KB, s15 d16", "set -c 15 -d 16 --size 1024"),
+    Row("values-16k", "values", "three members, set of 16 KB, s15 d4", "set -c 15 -d 4 --size 16384"),
+    # Each turn first creates its keys, all at once.
+    Row("values-256k", "values", "three members, set of 256 KB, s15 d1", "set -c 15 -d 1 --size 262144 --keys 100"),
     Row("get-d16", "standalone", "standalone, get s16 d16", "get -c 16 -d 16"),
     Row("get-d1", "standalone", "standalone, get s16 d1", "get -c 16 -d 1"),
     Row("set", "standalone", "standalone, set s16 d16", "set -c 16 -d 16"),
+    Row("set-1k", "standalone", "standalone, set of 1 KB, s16 d16", "set -c 16 -d 16 --size 1024"),
     Row("create", "standalone", "standalone, create s16 d16", "create -c 16 -d 16"),
     Row("memory", "large", "resident memory per znode, with {nodes:,} znodes", unit="B"),
     Row("large-open", "large", "standalone, open loop on {nodes:,} znodes: 5,000 reads/s and 8,000 writes/s (latency of writes)",

@@ -17,7 +17,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2]))
 from harness import faults, network, programs, sandbox
-from harness.ensemble import Ensemble
+from harness.aio import Ensemble
 
 MEMBERS = (1, 2, 3)
 LOADS = {"small": "--size 100 --sessions 15 --depth 256", "large": "--size 100000 --keys 30 --sessions 6 --depth 16"}

@@ -1,21 +1,21 @@
-"""ClickHouse on ensembles with `keeperExtensions.enabled`. run.sh starts it, with the arguments of ensemble/scenario.py."""
+"""The current ClickHouse, embedded in chdb, on ensembles with `keeperExtensions.enabled`."""
 
 import contextlib
 import json
 import re
-import shlex
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import scenario
-from admin import move_leader
-from failover import with_admin_servers
-from zk import Client, ZkError, word
+from harness import programs
+from harness.admin import move_leader, with_admin_servers
+from harness.client import Client, ZkError, word
+from harness.ensemble import OX3
+from harness.scenarios import scenarios
+from harness.server import wait_for
 
 READ_FLAGS = {"FILTERED_LIST", "MULTI_READ", "MULTI_WATCHES", "PERSISTENT_WATCHES", "LIST_WITH_STAT_AND_DATA",
               "GET_CHILDREN_RECURSIVE", "MAX_REQUEST_SIZE"}
@@ -66,7 +66,7 @@ class ClickHouse:
             f"<clickhouse><zookeeper><node><host>127.0.0.1</host><port>{self.port}</port></node>{elements}</zookeeper>"
             f"<logger><level>debug</level><log>{self.log}</log><async>0</async></logger>"
             "<keeper_map_path_prefix>/maps</keeper_map_path_prefix></clickhouse>")
-        self.process = subprocess.Popen([sys.executable, Path(__file__).with_name("shell.py"), directory], cwd=directory,
+        self.process = subprocess.Popen([*programs.installed("chdb"), Path(__file__).with_name("shell.py"), directory], cwd=directory,
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def __enter__(self):
@@ -155,7 +155,7 @@ def change_leaders(ensemble, admin, clickhouse):
         worker = pool.submit(work)
         try:
             for change in range(20):
-                scenario.wait_for(lambda before=count: count > before or worker.done())
+                wait_for(lambda before=count: count > before or worker.done())
                 if (leader := ensemble.leader()) != 1 and change % 4 == 3:
                     ensemble.kill(leader)
                     ensemble.leader()
@@ -255,7 +255,7 @@ def history(kinds):
         session = int(clickhouse.session())
         for query in (replicated("r1"), replicated("r2"), "DROP TABLE r1 SYNC", "DROP TABLE r2 SYNC"):
             clickhouse.query(query)
-        command = [shlex.split(scenario.COMMANDS["ox"])[0], "history", "/tables", f"{ensemble.folder}/1/zoo.cfg"]
+        command = [*programs.tool(), "history", "/tables", f"{ensemble.folder}/1/zoo.cfg"]
         lines = subprocess.check_output(command, text=True, timeout=60).splitlines()
     # A createIfNotExists without effect must not appear, and a removeRecursive must appear for each znode.
     znodes = set()
@@ -268,12 +268,10 @@ def history(kinds):
     return f"{len(lines)} changes add up to the tree"
 
 
-if __name__ == "__main__":
-    scenario.SCENARIOS = [
-        ("same-as-java", same_as_java, scenario.OX3),
-        ("java-leads", java_leads, {1: "ox", 2: "java", 3: "ox"}),
-        ("secured", secured, scenario.OX3),
-        ("limits", limits, scenario.OX3),
-        ("history", history, scenario.OX3),
-    ]
-    sys.exit(scenario.main())
+test = scenarios([
+    ("same-as-java", same_as_java, OX3),
+    ("java-leads", java_leads, {1: "ox", 2: "java", 3: "ox"}),
+    ("secured", secured, OX3),
+    ("limits", limits, OX3),
+    ("history", history, OX3),
+])

@@ -14,8 +14,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from harness import faults, programs
+from harness.aio import WAIT_S, Ensemble, until
 from harness.connection import four_letter_word
-from harness.ensemble import WAIT_S, Ensemble, until
 from lib.free_ports import free_ports
 from systems.clickhouse.replica import Replica, eventually
 

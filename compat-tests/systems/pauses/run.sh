@@ -9,6 +9,6 @@ begin pauses 1200
 resolve curator || give_up "the jars could not be resolved"
 compile curator "$COMPAT/ensemble/curator-load" || give_up "CuratorRecipes does not compile"
 
-verdicts pauses timeout -k 30 1100 env PYTHONPATH="$COMPAT" python3 -u -m systems.pauses.pauses "$WORK" "$pauses" "$PROGRAM" \
+verdicts pauses timeout -k 30 1100 python3 -u -m systems.pauses.pauses "$WORK" "$pauses" "$PROGRAM" \
     java "${JVM[@]}" -Xmx128m -Dorg.slf4j.simpleLogger.defaultLogLevel=error -Dzookeeper.sasl.client=false \
     -cp "$CACHE/classes-curator-load:$(classpath curator)" CuratorRecipes

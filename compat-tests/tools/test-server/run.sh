@@ -7,6 +7,6 @@ begin test-server 600
 ln -s "${SERVER_CMD% server}" "$WORK/oxkeeper"
 CLASSPATH=".:$(classpath zookeeper):$(classpath junit)"
 export CLASSPATH PATH="$WORK:$PATH" JAVA_TOOL_OPTIONS="-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
-limited 580 "$CACHE/kazoo-venv/bin/python" -B -m pytest -q -rp -p no:cacheprovider --timeout 180 --basetemp "$WORK/tests" \
+limited 580 "$CACHE/kazoo-venv/bin/python" -B -m pytest --noconftest -rp -p no:cacheprovider --timeout 180 --basetemp "$WORK/tests" \
     "$COMPAT/tools/test-server/checks.py" >"$WORK/log" 2>&1 || give_up "$(tail -n 80 "$WORK/log")"
 pass test-server "" "$(grep -c '^PASSED' "$WORK/log")"

@@ -1,0 +1,151 @@
+"""The launcher for tests on asyncio, whose loop must keep running while they wait for a server."""
+
+import asyncio
+import signal
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import closing
+from pathlib import Path
+from time import monotonic
+from typing import Self, TypeVar
+
+from .connection import Connection, four_letter_word
+from .network import Network
+from .programs import Program, installed
+from .server import SETTINGS, Server, enlist
+from .wire import Op, read_mode
+
+T = TypeVar("T")
+
+SYNC_LIMIT_S = 10
+WAIT_S = 120
+
+
+async def until(what: str, probe: Callable[[], Awaitable[T | None]], timeout_s: float = WAIT_S) -> T:
+    """Returns the first true result of `probe`."""
+    deadline = monotonic() + timeout_s
+    while not (result := await probe()):
+        if monotonic() > deadline:
+            raise TimeoutError(f"waited {timeout_s:g} s for {what}")
+        await asyncio.sleep(0.2)
+    return result
+
+
+class Member(Server):
+    """The data of all members is below one directory, on which a test can mount a file system."""
+
+    def __init__(self, number: int, program: Program, directory: Path, host: str) -> None:
+        super().__init__(program, directory, host)
+        self.environment = {"JVMFLAGS": ""}
+        self.data = directory / "data" / str(number)
+        self.config = directory / f"{number}.cfg"
+        self.log = directory / f"{number}.log"
+        self.disk_control = directory / "data" / f"{number}-disk-delay"
+
+    async def stop(self, how: signal.Signals = signal.SIGKILL) -> None:
+        self.send(how)
+        if self.process:
+            await asyncio.to_thread(self.process.wait, WAIT_S)
+
+    async def mode(self) -> str:
+        """Returns the role that `srvr` shows, which is empty if the member does not serve."""
+        return read_mode(await four_letter_word(self.address, "srvr"))
+
+    async def answers(self) -> bool:
+        if not self.is_running:
+            raise ChildProcessError(f"a member has exited; {self.log} ends with:\n{self.tail()}")
+        return bool(await four_letter_word(self.address, "ruok"))
+
+    async def serves(self) -> bool:
+        """Whether it opens a session, which its mode does not prove."""
+        try:
+            async with asyncio.timeout(5):
+                with closing(await Connection.open(self.address)) as connection:
+                    await connection.call(Op.CLOSE_SESSION)
+        except OSError:
+            return False
+        return True
+
+
+class Ensemble:
+    """Inside `async with`, all members have served, and the voter with the highest number leads at first.
+
+    Without a `network`, the members run on loopback. `slow_disks` prepares them for `faults.slow_disk`. Only these two need root.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        programs: Mapping[int, Program],
+        *,
+        observers: Collection[int] = (),
+        settings: Mapping[str, object] | None = None,
+        network: Network | None = None,
+        slow_disks: bool = False,
+    ) -> None:
+        self.members = {n: Member(n, program, directory, network.host(n) if network else "127.0.0.1") for n, program in programs.items()}
+        self.voters = [n for n in programs if n not in observers]
+        servers = enlist(self.members)
+        for n in observers:
+            servers[f"server.{n}"] += ":observer"
+
+        for n, member in self.members.items():
+            lines = dict(SETTINGS)
+            if len(servers) > 1:
+                lines.update(servers, peerType="observer" if n in observers else "participant")
+            member.configure({**lines, **(settings or {})})
+
+            if network:
+                member.prefix += network.prefix(n)
+            if slow_disks:
+                member.prefix += [*installed("slow_disk"), str(member.disk_control)]
+
+    async def __aenter__(self) -> Self:
+        try:
+            await self._start()
+        except BaseException:
+            await self.__aexit__()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        for member in self.members.values():
+            member.send(signal.SIGKILL)
+        for member in self.members.values():
+            await member.stop()
+
+    async def _start(self) -> None:
+        first = max(self.voters)
+        for group in ([first], self.members.keys() - {first}):
+            for n in group:
+                self.members[n].start()
+            for n in group:
+                await until(f"member {n} to start", self.members[n].answers)
+
+        # Among equal histories, the highest number wins the next election.
+        for _ in range(5):
+            leader = await self.settle()
+            if leader == first:
+                return
+            await self.members[leader].stop()
+            self.members[leader].start()
+        raise TimeoutError(f"member {first} does not become the leader")
+
+    def connect_string(self, *members: int) -> str:
+        return ",".join("{}:{}".format(*self.members[n].address) for n in members or self.members)
+
+    async def leader(self) -> int | None:
+        """Returns the first voter to say that it leads, so a frozen follower causes no delay."""
+        async def ask(n: int) -> int | None:
+            return n if await self.members[n].mode() in ("leader", "standalone") else None
+
+        for answer in asyncio.as_completed([ask(n) for n in self.voters]):
+            if leader := await answer:
+                return leader
+        return None
+
+    async def settle(self) -> int:
+        """Waits until every member serves. Returns the leader."""
+        for n, member in self.members.items():
+            await until(f"member {n} to join", member.mode)
+            await until(f"member {n} to serve", member.serves)
+        return await until("a leader", self.leader)

@@ -1,0 +1,119 @@
+"""The ensemble under test. This is the only file that uses the launcher and the helpers of ../summary."""
+
+import argparse
+import functools
+import os
+import select
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+sys.path += [str(Path(__file__).resolve().parents[2] / name) for name in ("stress/summary", ".")]
+from lib.free_ports import free_ports
+from processes import cpu_seconds, jit_seconds
+from results import table
+from servers import ROOT, Servers, roles, shared
+
+__all__ = ["ROOT", "VOTERS", "Members", "Servers", "cpu_seconds", "machine", "note", "show", "table"]
+machine = shared.machine
+note = shared.note
+show = shared.show
+
+VOTERS = 3
+OPTIMIZED = "-Dzookeeper.watchManagerName=org.apache.zookeeper.server.watch.WatchManagerOptimized"
+# A compiler thread that ends would take its CPU time out of the JIT compiler's share.
+KEEP_COMPILER_THREADS = "-XX:-UseDynamicNumberOfCompilerThreads"
+
+
+class Members:
+    """Three voters and then the observers, by index."""
+
+    def __init__(self, servers: Servers, kind: str, observers: int, certificates: Path | None, stack: ExitStack) -> None:
+        self.ensemble = servers.create(kind.removesuffix("-optimized"), VOTERS + observers, stack)
+        self.members = self.ensemble.members
+        self.kind = kind
+        self.certificates = certificates
+        self.secure_ports = free_ports(len(self.members)) if certificates else []
+        self.lines: dict[str, object] = {}
+        self.ended_cpu_s = 0.0
+
+    def start(self, options: argparse.Namespace) -> None:
+        flags = [f"-Xmx{options.java_heap_mb}m", KEEP_COMPILER_THREADS, *([OPTIMIZED] if self.kind == "java-optimized" else [])]
+        for index, member in enumerate(self.members):
+            member.configure = functools.partial(self.configure, index, member.configure)
+            if self.kind.startswith("java"):
+                member.command = [*member.command[:-1], *flags, member.command[-1]]
+        self.ensemble.start()
+
+    def configure(self, index: int, write: Callable[..., str], **lines: object) -> str:
+        # A restart passes no lines.
+        self.lines |= lines
+        # Java's default backlog of 50 would drop most connections of a fleet that reconnects.
+        settings = self.lines | {"clientPortListenBacklog": 4096}
+
+        for observer in range(VOTERS, len(self.members)):
+            settings[f"server.{observer + 1}"] += ":observer"
+        if index >= VOTERS:
+            settings["peerType"] = "observer"
+
+        if self.certificates:
+            settings |= {"secureClientPort": self.secure_ports[index], "secureClientPortAddress": "127.0.0.1",
+                         "serverCnxnFactory": "org.apache.zookeeper.server.NettyServerCnxnFactory",
+                         "ssl.keyStore.location": self.certificates / "store.pem",
+                         "ssl.trustStore.location": self.certificates / "ca.pem", "ssl.hostnameVerification": "false"}
+        return write(**settings)
+
+    def ports(self) -> list[int]:
+        return self.secure_ports or [member.port for member in self.members]
+
+    def pids(self) -> list[int]:
+        return [member.process.pid for member in self.members if member.process]
+
+    def cpu_s(self) -> float:
+        """Includes the processes that have ended, and leaves out Java's JIT compiler."""
+        return self.ended_cpu_s + cpu_seconds(self.pids()) - jit_seconds(self.pids())
+
+    def leader(self) -> int:
+        return roles(self.ensemble).index("leader")
+
+    def check_running(self) -> None:
+        for member in self.members:
+            if member.process and member.process.poll() is not None:
+                member.fail(f"has exited with status {member.process.returncode}")
+
+    def kill(self, index: int) -> None:
+        member = self.members[index]
+        process = [member.process.pid]
+        self.ended_cpu_s += cpu_seconds(process) - jit_seconds(process)
+
+        member.process.kill()
+        member.stop()
+
+    def restart(self, index: int) -> None:
+        member = self.members[index]
+        pid = member.process.pid
+        jit_s = jit_seconds([pid])
+
+        # The shutdown counts too. A process keeps its CPU time until it is reaped.
+        with open(os.pidfd_open(pid), "rb", buffering=0) as process:
+            member.process.terminate()
+            if not select.select([process], [], [], shared.STOP_LIMIT_S)[0]:
+                member.fail("does not stop")
+        self.ended_cpu_s += cpu_seconds([pid]) - jit_s
+
+        member.stop()
+        member.start()
+
+    def plain_port(self) -> int:
+        return next(member.port for member in self.members if member.process)
+
+    @contextmanager
+    def client(self) -> Iterator[shared.Client]:
+        client = shared.Client(self.plain_port(), timeout_ms=40_000, wait=40)
+        yield client
+        client.end()
+
+    def save_logs(self, prefix: Path) -> None:
+        for number, member in enumerate(self.members, 1):
+            Path(f"{prefix}-{number}.log").write_bytes(Path(member.folder, "server.log").read_bytes())

@@ -1,0 +1,87 @@
+"""Gives each server its turns."""
+
+import argparse
+import functools
+import itertools
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+import growth
+import workloads
+from clients import FleetError, Floor
+from members import VOTERS, Members, Servers, note
+from report import Case, Report
+from turn import Sample, Turn
+
+# These share an ensemble, in this order.
+MAIN_ROWS = ["memory", "list", "deployment", "kill"]
+WORKLOADS = {"list": workloads.list_parent, "deployment": workloads.deploy, "kill": workloads.kill_leader, "rolling": workloads.restart_all}
+
+
+class Run:
+    def __init__(self, options: argparse.Namespace, servers: Servers, directory: Path, report: Report) -> None:
+        self.options = options
+        self.servers = servers
+        self.certificates = {"plain": None, "tls": directory}
+        self.report = report
+        self.turns = 0
+
+    def measure(self) -> None:
+        options = self.options
+        groups = [(MAIN_ROWS, options.sessions, options.rounds), (["rolling"], options.rolling_sessions // 10, options.rounds),
+                  (["rolling"], options.rolling_sessions, options.rounds), (["soak"], options.sessions, 1)]
+        for rows, sessions, rounds in groups:
+            for number, transport in itertools.product(range(rounds), options.transports):
+                cases = [Case(row, transport, sessions) for row in rows if row in options.rows]
+                for kind in reversed(options.servers) if number % 2 else options.servers:
+                    self.take_turn(kind, [case for case in cases if kind != "floor" or case.row == "list"])
+
+    def take_turn(self, kind: str, cases: list[Case]) -> None:
+        if not cases:
+            return
+
+        case = cases[0]
+        with ExitStack() as stack:
+            try:
+                if kind == "floor":
+                    self.report.add(case, kind, self.measure_floor(case, stack))
+                    return
+
+                turn = self.start(kind, case, stack)
+                connected = workloads.connect(turn)
+                for case in cases:
+                    self.report.add(case, kind, connected if case.row == "memory" else self.measure_row(turn, kind, case))
+                    turn.check_watches()
+            # The launcher reports a server that has died with SystemExit.
+            except (FleetError, OSError, subprocess.CalledProcessError, SystemExit) as error:
+                self.report.fail(case, kind, str(error))
+
+    def start(self, kind: str, case: Case, stack: ExitStack) -> Turn:
+        certificates = self.certificates[case.transport]
+        members = Members(self.servers, kind, self.options.observers if case.row == "rolling" else 0, certificates, stack)
+        members.start(self.options)
+
+        self.turns += 1
+        note(f"turn {self.turns}: {kind} has the process ids {','.join(map(str, members.pids()))}")
+        if self.options.logs:
+            stack.callback(members.save_logs, self.options.logs / f"{self.turns}-{kind}")
+
+        turn = Turn(self.options, members, case.sessions, certificates, stack)
+        turn.prepare()
+        return turn
+
+    def measure_row(self, turn: Turn, kind: str, case: Case) -> Sample:
+        if case.row == "soak":
+            return growth.soak(turn, functools.partial(self.report.log, case._replace(row="soak-sample"), kind))
+        return WORKLOADS[case.row](turn)
+
+    def measure_floor(self, case: Case, stack: ExitStack) -> Sample:
+        certificates = self.certificates[case.transport]
+        floor = Floor(self.options.generator, certificates, stack)
+        for _ in range(VOTERS):
+            floor.start("floor", case.sessions)
+
+        turn = Turn(self.options, floor, case.sessions, certificates, stack)
+        turn.connect()
+        return workloads.list_parent(turn)
