@@ -11,6 +11,12 @@ prepare_tls
 [ -e /data/myid ] || { echo "$id" >/data/myid.tmp && sync /data/myid.tmp && mv /data/myid.tmp /data/myid; }
 
 has_data() { compgen -G '/data/version-2/snapshot.*' || compgen -G '/data/version-2/log.*'; }
+has_synced() { grep -qs '[1-9]' /data/version-2/currentEpoch; }
+
+# The server list with which the empty volume started. It applies until the first sync.
+FIRST_SERVERS=/data/first-servers
+if has_synced || ! has_data >/dev/null; then rm -f $FIRST_SERVERS; fi
+
 { has_data || members; } >/dev/null 2>&1 || await_ensemble
 
 if servers="$(members 2>/dev/null)"; then
@@ -19,11 +25,19 @@ if servers="$(members 2>/dev/null)"; then
 elif [ -n "${survivor:-}" ]; then
     # In this list, empty pods are no quorum by themselves. The survivor's first vote replaces it with the membership.
     servers="$(server_line "$survivor")"
+elif [ -e $FIRST_SERVERS ]; then
+    # The data is only the empty snapshot of the first start. With the founders' list, two such pods would be a quorum.
+    servers="$(<$FIRST_SERVERS)"
 else
     # If the ensemble has been resized, the membership in the data directory replaces this list.
     servers="$(server_line 1; server_line 2; server_line 3)"
 fi
 grep -q "^server\.$id=" <<<"$servers" || servers+=$'\n'"$(server_line "$id")"
+
+if ! has_data >/dev/null; then
+    echo "$servers" >$FIRST_SERVERS
+    sync $FIRST_SERVERS /data
+fi
 
 tls_settings() {
     [ -d /tls ] || return 0
