@@ -5,7 +5,7 @@ use super::ledger::{Ledger, Mishap};
 use crate::arbiter::{Arbiter, Data};
 use crate::disk::Epochs;
 use crate::disk::markers::{Markers, MemberState, Phase};
-use crate::wire::proto::OpCode;
+use crate::wire::proto::{OpCode, Zxid};
 use std::fmt;
 use std::rc::Rc;
 
@@ -148,7 +148,8 @@ impl Site {
         for n in stopped.clone() {
             let mut actions = vec![StartStandalone, StartAlone, Wipe, RecoverEmpty, Rejoin, ClockAhead, ClockBack];
             let has_database = self.hosts[n].directory.has_database;
-            actions.extend(has_database.then_some(Recover));
+            // Without a transaction, the real command demands `--empty`.
+            actions.extend((self.history(n).last_transaction() > Zxid::ZERO).then_some(Recover));
             actions.extend((has_database && self.image.is_none()).then_some(Save));
             actions.extend(self.hosts[n].directory.kept.is_some().then_some(RecoverSuperseded));
             actions.extend(stopped.clone().filter(|to| *to != n).map(CopyTo));
