@@ -159,7 +159,10 @@ impl World {
                     let session = thread.reactor.connection(number).and_then(reactor::Connection::session);
                     self.say(p.n, format_args!("reads {} bytes of connection {id}", bytes.len()));
                     // The reactor takes its deliveries first, and reads nothing from a connection that they close.
-                    let is_closed = p.shared.mailbox(reactor).has(|item| matches!(item, Item::CloseAll));
+                    let is_closed = p.shared.mailbox(reactor).has(|item| match item {
+                        Item::Close { number: closed } => *closed == number,
+                        _ => matches!(item, Item::CloseAll),
+                    });
                     self.check().client_input(p, session.filter(|_| !is_closed));
                     self.turn(p, reactor, Some((number, &bytes)))?;
                 }
