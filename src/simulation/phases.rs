@@ -134,7 +134,15 @@ impl Run {
         (0..self.world.clients.len()).for_each(|c| self.world.leave(c));
         self.expect(RECOVERY_MS, &World::serves, "the ensemble does not serve")?;
         self.expect(PHASE_MS, &World::is_repaired, "scrubbing does not repair a damaged file")?;
-        self.expect(PHASE_MS, &World::has_cleaned_up, "a session, ephemeral node, empty container or TTL node stays")?;
+
+        // An expiry may exhaust the zxids of a short epoch, and the next leader starts all session timeouts again.
+        let epoch = self.world.history.newest_epoch();
+        let may_roll_over = self.world.plan.settings.epoch_zxids_max <= SHORT_EPOCH_ZXIDS;
+        let has_rolled_over = |world: &World| may_roll_over && world.history.newest_epoch() > epoch;
+        let stays = "a session, ephemeral node, empty container or TTL node stays";
+        self.expect(PHASE_MS, &|world| world.has_cleaned_up() || has_rolled_over(world), stays)?;
+        self.expect(PHASE_MS, &World::has_cleaned_up, stays)?;
+
         let is_settled = |world: &World| world.has_cleaned_up() && world.is_settled();
         self.expect(PHASE_MS, &is_settled, "a server does not apply all that is committed")
     }
