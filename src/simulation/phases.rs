@@ -1,12 +1,14 @@
 //! The course of a run: faults, recovery, quiet, and the final comparison. The liveness checks are here.
 
+use super::check::Files;
 use super::coverage::Situation;
-use super::driver::Process;
+use super::driver::{Node, Process};
 use super::inject::{Injector, operator};
 use super::plan::{Plan, SHORT_EPOCH_ZXIDS};
 use super::world::World;
 use super::{FaultMode, Options};
 use crate::consensus::zab::Voters;
+use crate::disk::is_incomplete;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -179,11 +181,17 @@ impl World {
         let candidates = voters.ids().filter(|id| voters.weight(*id) > 0).map(|id| self.checker.files(id as usize - 1));
         let best = leader.map(|n| self.checker.files(n)).or(candidates.max_by_key(|files| files.rank()));
 
+        // Standalone writes must not be dropped, and a tree that may be fuzzy must not replace a whole one.
+        let has_writes_on_fuzzy_tree = |(files, node): (&Files, &Node)| {
+            files.has_unshared_write(all()) && is_incomplete(&node.disk.fork(), node.storage.dirs()).unwrap_or(false)
+        };
+
         // Forks may have other server lists, which the checker does not follow.
         self.plan.reconfigures
             || self.plan.grows
             || all().any(|files| best.is_none_or(|best| !best.contains(files)))
             || all().any(|files| files.is_unusable())
+            || all().zip(&self.nodes).any(has_writes_on_fuzzy_tree)
     }
 
     pub(super) fn is_repaired(&self) -> bool {

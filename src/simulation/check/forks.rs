@@ -65,6 +65,12 @@ impl Files {
         self.is_lost || !self.is_whole_at(self.last())
     }
 
+    /// Whether no other member of `all` has the last write that a standalone server has made to these files.
+    pub fn has_unshared_write<'a>(&self, all: impl Iterator<Item = &'a Files>) -> bool {
+        let Some(write) = &self.standalone_write else { return false };
+        all.filter(|files| contains(&files.transactions, write)).count() == 1
+    }
+
     /// Whether a client has changed a znode in this history.
     pub fn has_writes(&self) -> bool {
         self.transactions[..self.count_until(self.durable)].iter().any(changes_znode)
