@@ -4,6 +4,7 @@ use super::{Action, Injector};
 use crate::consensus::zab::ServerId;
 use crate::disk::fs::sim_disk::Faults as DiskFaults;
 use crate::member::Mode;
+use crate::simulation::FaultMode;
 use crate::simulation::coverage::Fault;
 use crate::simulation::driver::{Death, Task};
 use crate::simulation::world::{Event, World};
@@ -136,10 +137,7 @@ impl Injector {
                 world.nodes[n].clock_offset_ms += world.range(50, 3_000);
                 world.count(Fault::ClockJump);
             }
-            Kind::Clock => {
-                world.nodes[n].wall_offset_ms = world.range(-5_000, 5_000);
-                world.count(Fault::WallClockJump);
-            }
+            Kind::Clock => set_wall_clock(world, n),
             Kind::ClientsMove => disconnect_clients(world, Fault::ClientMoved, 0),
             Kind::ClientsAway if world.chance(0.4) => {
                 disconnect_clients(world, Fault::ClientAway, world.plan.session_timeout_ms.into());
@@ -207,6 +205,20 @@ fn cut_then_pause(world: &mut World, n: usize) {
     let n = world.clients.last().filter(|_| world.plan.has_holder).map_or(n, |holder| holder.server);
     cut_network(world, Kind::Isolation, n, until);
     world.within(0, timeout_ms * 2 / 3, Event::Inject(Action::Pause { node: n, until }));
+}
+
+/// Only the time shows whether a quorum has served since a standalone run, so strict mode spares that member's clock.
+fn set_wall_clock(world: &mut World, n: usize) {
+    let offset_ms = world.range(-5_000, 5_000);
+    let all = (0..world.nodes.len()).map(|n| world.checker.files(n));
+    let change_ms = offset_ms - world.nodes[n].wall_offset_ms;
+
+    if world.plan.mode == FaultMode::Strict && world.checker.files(n).has_unshared_write(all) {
+        return world.say(n, format_args!("is spared a change of its wall clock by {change_ms} ms"));
+    }
+    world.say(n, format_args!("has its wall clock changed by {change_ms} ms"));
+    world.nodes[n].wall_offset_ms = offset_ms;
+    world.count(Fault::WallClockJump);
 }
 
 /// The next reactor that has gathered a batch stops before it submits it. Often the role changes meanwhile.
