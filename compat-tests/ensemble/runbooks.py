@@ -390,14 +390,15 @@ def promote_observers(servers: Deployment) -> None:
 
 
 def roll(servers: Deployment, before: Sequence[int], after: Sequence[int], is_dead: bool = False, wipes: bool = False) -> None:
-    """Starts the new members, restarts the remaining ones with the new list, and then stops the others."""
+    """Starts the new members, restarts the remaining ones with the new list and the leader last, and then stops the others."""
     servers.deploy(before)
+    leader = servers.leader()
     leaving = [id for id in before if id not in after]
     for id in leaving * is_dead:
         servers.stop(id)
     servers.configure(after)
     servers.serve(*(id for id in after if id not in before))
-    for id in (id for id in after if id in before):
+    for id in sorted((id for id in after if id in before), key=lambda id: id == leader):
         servers.stop(id)
         if wipes:
             servers.wipe(id)
