@@ -446,9 +446,13 @@ def all_logs_deleted(servers: Deployment) -> None:
         servers.stop()
         servers.start(*FIVE)
         servers.leader()
+    leader = servers.leader()
     servers.stop()
     servers.delete(FIVE, "log.*")
-    servers.start(*FIVE)
+    if servers.is_java:
+        # The last leader has the newest snapshot. If it misses the election, it cannot carry out its TRUNC sync and exits.
+        servers.start_in_order(leader)
+    servers.start(*(id for id in FIVE if id not in servers.processes))
     accept_tree(servers)
 
 
