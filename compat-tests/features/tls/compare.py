@@ -632,8 +632,9 @@ def own_client(side):
     script = "whoami\ncreate /own data auth::cdrwa\ngetAcl /own\nget /own\nquit\n"
     done = subprocess.run(command, input=script, capture_output=True, text=True, timeout=60)
     # Identities have no order.
-    # Whether it still hears that it is disconnected depends on how fast it ends.
-    lines = set(line for line in done.stdout.splitlines() if line and "localhost" not in line and "state:Disconnected" not in line)
+    # Whether it still prints the events of its own close depends on how fast it ends.
+    left_out = ("localhost", "state:Disconnected", "state:Closed")
+    lines = set(line for line in done.stdout.splitlines() if line and not any(text in line for text in left_out))
     return sorted(lines), done.returncode
 
 
