@@ -43,8 +43,9 @@ node "$victim"
 after node-returns 3
 if restart_server; then after server-restarted 3; fi
 note "a node sleeps for longer than its session lasts"
-kill -STOP "${NODE[$PORT]}"
+# The restarted node. One that has led a shard since before the reload claims it after the expiry, also on Apache ZooKeeper.
+kill -STOP "${NODE[$victim]}"
 step node-asleep 90 up 2
-kill -CONT "${NODE[$PORT]}"
+kill -CONT "${NODE[$victim]}"
 after session-expired 3
 step all-deleted 60 drop
