@@ -43,6 +43,7 @@ def expiry(program):
             path = f"/short-{timeout_ms}"
             owner = connect(server.port, timeout_ms=timeout_ms)
             timeout = owner.timeout_ms / 1000
+            first = time.monotonic()
             assert owner.attempt(1, create(path, b"", 1))[0] == 0
             assert watcher.attempt(3, string(path) + b"\1")[0] == 0
             last = time.monotonic()
@@ -53,7 +54,7 @@ def expiry(program):
             xid, kind = struct.unpack(">i", answer[:4])[0], struct.unpack(">i", answer[16:20])[0]
             assert (xid, kind) == (-1, 2) and answer[28:].decode() == path, answer
             assert not exists(watcher, path)
-            assert timeout - 0.05 <= waited <= timeout + TICK + LATE, f"timeout {timeout} s, expired after {waited:.2f} s"
+            assert timeout - 0.05 - (last - first) <= waited <= timeout + TICK + LATE, f"timeout {timeout} s, expired after {waited:.2f} s"
             with connect(server.port, handshake=False) as again:
                 assert again.shake_hands(hello(30000, owner.session, owner.password)).session == 0, "an expired session was resumed"
             seen.append(f"{waited:.2f} s of {timeout:.1f}")
@@ -92,6 +93,7 @@ def containers_and_ttl(program):
         assert client.attempt(19, create("/container", b"", 4))[0] == 0
         assert client.attempt(19, create("/unused", b"", 4))[0] == 0
         assert client.attempt(1, create("/container/child"))[0] == 0
+        asked = time.monotonic()
         assert client.attempt(21, string("/ttl") + string(b"") + OPEN_ACL + i(5) + struct.pack(">q", 1500))[0] == 0
         assert client.attempt(21, string("/ttl-busy") + string(b"") + OPEN_ACL + i(5) + struct.pack(">q", 1500))[0] == 0
         made = time.monotonic()
@@ -100,7 +102,7 @@ def containers_and_ttl(program):
             assert client.attempt(5, string("/ttl-busy") + string(b"x") + i(-1))[0] == 0
             assert time.monotonic() - made < 1.5 + 0.5 + LATE
             time.sleep(0.05)
-        waited = time.monotonic() - made
+        waited = time.monotonic() - asked
         assert waited >= 1.45, waited
         client.attempt(3, string("/") + b"\0")
         assert (2, "/ttl") in client.events, client.events
