@@ -134,19 +134,16 @@ fn files_that_recovery_accepts_are_not_reported() {
 #[test]
 fn epoch_files_must_hold_the_epoch() {
     let (storage, _) = server(SnapshotCompression::None);
-    let damaged = |epoch| {
-        Vec::from_iter(
-            [EpochFile::Accepted, EpochFile::Current]
-                .into_iter()
-                .filter(|which| storage.scrub_epoch(*which, epoch).is_some()),
-        )
+    let repaired = || {
+        let damage = storage.repair_control_files(Some((2, Markers::default()))).unwrap();
+        Vec::from_iter(damage.into_iter().map(|damage| damage.path.file_name().unwrap().to_owned()))
     };
+
     storage.write_epoch(EpochFile::Accepted, 2).unwrap();
-    assert_eq!(damaged(2), [EpochFile::Current]);
-    storage.write_epoch(EpochFile::Current, 2).unwrap();
-    assert_eq!(damaged(2), []);
+    assert_eq!(repaired(), ["currentEpoch"]);
+    assert!(repaired().is_empty());
     edit(&storage, "acceptedEpoch", |bytes| bytes[0] ^= 1);
-    assert_eq!(damaged(2), [EpochFile::Accepted]);
+    assert_eq!(repaired(), ["acceptedEpoch"]);
 }
 
 #[test]
