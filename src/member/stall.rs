@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// A write or a wake-up that takes longer than this has stalled.
 const STALL_MS: i64 = 100;
-/// The time to read what arrived during a stall.
-const BACKLOG_MS: i64 = 1_000;
+/// The backlog of a stall gets as long to be read as it took to arrive, but at most this long.
+const BACKLOG_MAX_MS: i64 = 1_000;
 const NEVER: i64 = i64::MAX;
 
 /// Shared by a driver's threads. All times are monotonic. The fields use relaxed atomics: a value that is read a moment
@@ -18,9 +18,10 @@ const NEVER: i64 = i64::MAX;
 pub struct Stall {
     /// When the running inline write began.
     writing_since_ms: AtomicI64,
-    /// The last stall: its start, its length, and when its backlog has been read.
+    /// The last stall: its start, its length, its end, and when its backlog has been read.
     began_ms: AtomicI64,
     length_ms: AtomicI64,
+    ended_ms: AtomicI64,
     until_ms: AtomicI64,
     /// The time up to which input had been read when the last stall ended.
     unread_ms: AtomicI64,
@@ -29,7 +30,8 @@ pub struct Stall {
 impl Default for Stall {
     fn default() -> Self {
         let [began_ms, length_ms, until_ms, unread_ms] = [0; 4].map(AtomicI64::new);
-        Stall { writing_since_ms: AtomicI64::new(NEVER), began_ms, length_ms, until_ms, unread_ms }
+        let ended_ms = AtomicI64::new(-STALL_MS);
+        Stall { writing_since_ms: AtomicI64::new(NEVER), began_ms, length_ms, ended_ms, until_ms, unread_ms }
     }
 }
 
@@ -84,21 +86,33 @@ impl Stall {
     /// start of the previous stall, but never an earlier one, so sessions still expire on a server whose disk stalls
     /// again and again.
     fn unread_since(&self, began_ms: i64) -> i64 {
-        let follows = began_ms < self.until_ms.load(Relaxed) - BACKLOG_MS + STALL_MS;
+        let follows = began_ms < self.ended_ms.load(Relaxed) + STALL_MS;
         if follows { self.began_ms.load(Relaxed).min(began_ms) } else { began_ms }
     }
 
     fn record(&self, began_ms: i64, length_ms: i64, now_ms: i64) {
-        self.unread_ms.store(self.unread_since(began_ms), Relaxed);
+        let unread_ms = self.unread_since(began_ms);
+        let backlog_ms = (now_ms - unread_ms).min(BACKLOG_MAX_MS);
+
+        self.unread_ms.store(unread_ms, Relaxed);
         self.began_ms.store(began_ms, Relaxed);
         self.length_ms.store(length_ms, Relaxed);
-        self.until_ms.store(now_ms + BACKLOG_MS, Relaxed);
+        self.ended_ms.store(now_ms, Relaxed);
+        self.until_ms.store(now_ms + backlog_ms, Relaxed);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Otherwise short pauses could suspend the timeouts for most of the time, and keep a dead client's locks.
+    #[test]
+    fn a_short_pause_suspends_timeouts_only_briefly() {
+        let stall = Stall::default();
+        stall.wakes(5_000, 5_020, 5_180);
+        assert_eq!([5_359, 5_360].map(|now_ms| stall.read_until(now_ms)), [5_000, 5_360]);
+    }
 
     #[test]
     fn a_pause_during_a_stall_keeps_the_earlier_backlog_unread() {

@@ -182,9 +182,9 @@ fn a_pause_of_the_process_suspends_timeouts() {
 #[test]
 fn timeouts_advance_however_often_the_disk_stalls() {
     let stall = Stall::default();
-    for began_ms in (1_000..20_000).step_by(900) {
+    for began_ms in (1_000..20_000).step_by(280) {
         stall.begins(began_ms);
         stall.ends(began_ms + 150);
-        assert_eq!(stall.read_until(began_ms + 800), began_ms);
+        assert_eq!(stall.read_until(began_ms + 279), began_ms);
     }
 }
