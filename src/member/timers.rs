@@ -5,6 +5,8 @@ use super::{Now, Settings};
 
 /// The time between two checks until a leader serves. The ensemble is down while it waits for voters that have left.
 const ESTABLISHING_CHECK_MS: i64 = 50;
+/// The time between the repetitions of a tick that fell into a stall.
+const TICK_REPEAT_MS: i64 = 200;
 
 /// Each is `None` until the start. A standalone server has only the tick.
 #[derive(Default)]
@@ -17,9 +19,17 @@ pub(super) struct Timers {
 }
 
 impl Timers {
+    /// A tick expires sessions only as far as input has been read, so it is repeated until that includes its own time.
     pub fn schedule_tick(&mut self, settings: &Settings, now: Now) {
         let tick_ms = settings.times.tick_ms;
-        self.next_tick_ms = Some((now.ms() / tick_ms + 1) * tick_ms);
+        let due_ms = now.ms() / tick_ms * tick_ms;
+
+        let mut next_ms = due_ms + tick_ms;
+        if now.read_until_ms < due_ms {
+            next_ms = next_ms.min(now.ms() + TICK_REPEAT_MS);
+        }
+
+        self.next_tick_ms = Some(next_ms);
     }
 
     pub fn schedule_check(&mut self, role: &Role, settings: &Settings, now: Now) {

@@ -149,6 +149,24 @@ fn no_session_expires_during_a_stall_or_while_its_backlog_is_read() {
 }
 
 #[test]
+fn a_stall_delays_an_expiry_by_its_backlog_and_not_by_a_whole_tick() {
+    let mut world = World::new();
+    let client = world.connect(0);
+    let tick_ms = world.member.settings.times.tick_ms;
+    let due_ms = (i64::from(TIMEOUT_MS) / tick_ms + 1) * tick_ms;
+
+    world.advance(due_ms - 200);
+    world.stall.begins(world.now_ms);
+    world.advance(150);
+    world.stall.ends(world.now_ms);
+
+    world.advance(149);
+    assert_eq!(standing(&world, world.session(client)), Standing::Alive);
+    world.advance(101);
+    assert_eq!(standing(&world, world.session(client)), Standing::Closing);
+}
+
+#[test]
 fn a_slow_inline_write_suspends_timeouts_for_a_moment_longer() {
     let stall = Stall::default();
     assert_eq!(stall.read_until(5_000), 5_000);
