@@ -72,7 +72,7 @@ struct Session {
     timeout_ms: i32,
     /// The timeout with which the session was created.
     first_timeout_ms: i32,
-    /// The timeout counts from this time if the last touch is earlier. An election sets it for held connections.
+    /// The timeout counts from this time if the last touch is earlier. An election or a renewal sets it.
     restarted_ms: i64,
     due_ms: i64,
     /// The session's current or last connection.
@@ -91,6 +91,12 @@ struct Session {
 impl Session {
     fn counts_from_ms(&self) -> i64 {
         self.touch.last_ms().max(self.restarted_ms)
+    }
+
+    /// A lease may rely on the first timeout, although a late packet of another member has set one that is this much
+    /// shorter.
+    fn shortened_ms(&self) -> i64 {
+        (i64::from(self.first_timeout_ms) - i64::from(self.timeout_ms)).max(0)
     }
 
     fn is_silent(&self, now_ms: i64) -> bool {
@@ -214,12 +220,10 @@ impl SessionTable {
         short.for_each(|session| _ = session.touch.last_ms.fetch_max(now_ms, Ordering::Relaxed));
     }
 
-    /// Lets the timeout of a session count from this time, unless it was touched later. A lease may rely on the first
-    /// timeout, although a late packet of another member has set a shorter one.
+    /// Lets the timeout of a session count from this time, unless it was touched later.
     pub(crate) fn touch_no_earlier(&self, id: SessionId, at_ms: i64) {
         if let Some(session) = self.sessions.get(&id) {
-            let shortened_ms = (i64::from(session.first_timeout_ms) - i64::from(session.timeout_ms)).max(0);
-            session.touch.last_ms.fetch_max(at_ms + shortened_ms, Ordering::Relaxed);
+            session.touch.last_ms.fetch_max(at_ms + session.shortened_ms(), Ordering::Relaxed);
         }
     }
 
@@ -468,10 +472,11 @@ impl SessionTable {
         while let Some((_, bucket)) = self.due.first_key_value().filter(|(due_ms, _)| **due_ms <= now_ms) {
             let id = *bucket.first().expect("empty buckets are removed");
             self.renew(id);
-            if self.sessions[&id].due_ms <= now_ms
+            if let Some(session) = self.sessions.get_mut(&id).filter(|session| session.due_ms <= now_ms)
                 && let Some(at_ms) = renewed_ms(id)
             {
-                self.touch_no_earlier(id, at_ms);
+                // This is no touch, which would make a dead client look alive.
+                session.restarted_ms = session.restarted_ms.max(at_ms + session.shortened_ms());
                 self.renew(id);
             }
             if self.sessions[&id].due_ms <= now_ms {
@@ -574,6 +579,18 @@ mod tests {
         assert!(table.attach(4, Some(&session::password(4)), 1000, CONNECTION, 1600).is_some());
         assert_eq!(table.expire(1500), [3, 5]);
         assert_eq!(table.expire(3000), [4]);
+    }
+
+    #[test]
+    fn a_renewal_delays_the_expiry_and_leaves_the_client_silent() {
+        let mut table = SessionTable::new(500, 1);
+        table.track(9, 1000, 100);
+        table.bind(9, CONNECTION);
+
+        assert_eq!(table.expire_next_unless(1500, |_| Some(1400)), None);
+        assert_eq!(Vec::from_iter(table.connected(0).map(|session| session.heard_ms)), [100]);
+        assert_eq!(Vec::from_iter(table.unused(1500)), [(9, 1400)]);
+        assert_eq!([table.expire_next(2499), table.expire_next(2500)], [None, Some(9)]);
     }
 
     #[test]
