@@ -76,7 +76,7 @@ impl Pair {
             Step::Garbage { client, bytes } => self.garbage(*client, bytes),
             Step::Drop { client } => {
                 self.count("drops");
-                self.sides.iter_mut().for_each(|side| side.clients[*client].socket = None);
+                self.sides.iter_mut().for_each(|side| side.disconnect(*client));
                 Ok(())
             }
             Step::Resume { client, password, connect, requests } => self.resume(*client, *password, connect, requests),

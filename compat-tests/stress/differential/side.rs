@@ -9,7 +9,7 @@ use oxkeeper::jute::{Encode, put_bytes};
 use oxkeeper::proto::records::ConnectRequest;
 use oxkeeper::proto::session::{SessionId, password};
 use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// How long an answer may take.
@@ -210,6 +210,15 @@ impl Side {
         let mut masked = raw.clone();
         let complaint = self.memory.reply(op, &mut masked).err();
         Item { kind, raw, masked, complaint }
+    }
+
+    /// Ends a client's connection, and waits until the server has closed it too. Java forgets the session's connection
+    /// while it closes one, so a close that overlaps a reconnection can make it forget the new one.
+    pub fn disconnect(&mut self, client: usize) {
+        let Some(mut socket) = self.clients[client].socket.take() else { return };
+
+        let _ = socket.stream.shutdown(Shutdown::Write);
+        while socket.frame().is_ok() {}
     }
 
     /// Reads until the server closes.
