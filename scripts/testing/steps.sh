@@ -63,11 +63,13 @@ step_build-tests() { cargo test "${BUILD[@]}" --no-run; }
 # ---- the source code ---------------------------------------------------------------------------
 
 step_fmt() { cargo fmt --check && cargo fmt --check --manifest-path compat-tests/stress/fleet/client/Cargo.toml; }
+# A check links nothing, so an empty archive in place of a C library saves compiling it.
+empty_archive() { { [ -f "$TARGET/libempty.a" ] || ar cr "$TARGET/libempty.a"; } && echo "$TARGET/libempty.a"; }
 step_clippy() {
     cargo clippy "${BUILD[@]}" --all-targets -- -D warnings || return 1
-    # The fuzz targets are a package of their own. A check links nothing, so an empty archive saves compiling its C libraries.
-    local empty="$TARGET/libempty.a"
-    [ -f "$empty" ] || ar cr "$empty"
+    # The fuzz targets are a package of their own.
+    local empty
+    empty="$(empty_archive)" || return 1
     JEMALLOC_OVERRIDE="$empty" CUSTOM_LIBFUZZER_PATH="$empty" CARGO_TARGET_DIR="$TARGET" \
         cargo check --locked --examples --manifest-path compat-tests/stress/fuzz/Cargo.toml
 }
@@ -91,11 +93,11 @@ step_fuzz() { scripts/fuzz; }
 # The tool treats a hidden item as removed, so the current code shows its internal modules. No release needs its own OpenSSL here.
 # With --release-type minor it rejects every break, even if the major version has changed.
 step_semver() {
-    local tool release failed=0
-    tool="$(cargo_semver_checks)" || return 1
+    local tool empty release failed=0
+    tool="$(cargo_semver_checks)" && empty="$(empty_archive)" || return 1
     for release in "${RELEASES[@]}"; do
-        OPENSSL_NO_VENDOR=1 "$tool" semver-checks --package oxkeeper --default-features --current-features internal-docs \
-            --release-type minor --baseline-rev "$release" || failed=$((failed + 1))
+        JEMALLOC_OVERRIDE="$empty" OPENSSL_NO_VENDOR=1 "$tool" semver-checks --package oxkeeper --default-features \
+            --current-features internal-docs --release-type minor --baseline-rev "$release" || failed=$((failed + 1))
     done
     echo "$((${#RELEASES[@]} - failed)) passed, $failed failed, 0 skipped"
     [ $failed = 0 ]
