@@ -195,6 +195,11 @@ impl<D: Disk> LogReader<D> {
         self.time_ms
     }
 
+    /// The last record seen so far, even if it precedes the first one that was asked for.
+    pub(crate) fn last_seen(&self) -> Option<Zxid> {
+        self.seen
+    }
+
     /// The last durable zxid in `durableZxid`, if the logs were copied before that transaction was written. It is known
     /// only after the last record has been read.
     pub(crate) fn unreached(&self) -> Option<Zxid> {

@@ -258,7 +258,7 @@ impl Watermark {
     }
 
     /// Replaces the file durably after recovery, which has made the logs durable up to `last` and has read timestamps
-    /// up to `time_ms`. `replayed` is false if `last` is the zxid of a snapshot, which may be in no log.
+    /// up to `time_ms`. `is_logged` is false if only a snapshot has `last`.
     ///
     /// If the write fails, the old file stays: it may lag, but nothing else records the epoch changes. An unreadable
     /// old file is removed, because it may be ahead of the log.
@@ -268,13 +268,13 @@ impl Watermark {
         dirs: &Dirs,
         last: Zxid,
         time_ms: i64,
-        replayed: bool,
+        is_logged: bool,
     ) -> Result<(), StoreError> {
         lower_watermark(disk, dirs, last)?;
         let was_read = self != Watermark::default();
         let kept = self.last.filter(|durable| durable.zxid <= last);
         let time_ms = kept.map_or(time_ms, |durable| durable.time_ms.max(time_ms));
-        self.last = if replayed { Some(Durable { zxid: last, time_ms }) } else { kept };
+        self.last = if is_logged { Some(Durable { zxid: last, time_ms }) } else { kept };
         self.links.retain(|(first, _)| *first <= last);
         (self.log, self.origin) = (None, Origin::Original);
         let write = || self.write(disk, dirs).inspect_err(|error| warn(dirs, error));

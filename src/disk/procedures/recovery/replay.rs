@@ -145,7 +145,8 @@ pub(super) fn recover_checked<D: Disk, T>(
     repair_log_ends(disk, &tail.cuts, tail.empty)?;
     let has_replayed = recovered.replayed > 0;
     if recovered.snapshot.is_some() || has_replayed {
-        Watermark::read(disk, dirs).store_recovered(disk, dirs, recovered.last_zxid, tail.time_ms, has_replayed)?;
+        let is_logged = has_replayed || tail.last_seen == Some(recovered.last_zxid);
+        Watermark::read(disk, dirs).store_recovered(disk, dirs, recovered.last_zxid, tail.time_ms, is_logged)?;
     } else {
         watermark::forget(disk, dirs)?;
     }
@@ -194,6 +195,8 @@ struct Tail {
     cuts: Vec<LogEnd>,
     /// The latest timestamp of the records read.
     time_ms: i64,
+    /// See [`LogReader::last_seen`].
+    last_seen: Option<Zxid>,
     /// See [`LogReader::unreached`].
     unreached: Option<Zxid>,
 }
@@ -237,6 +240,7 @@ fn read_all<D: Disk>(
         empty,
         cuts: reader.cuts().to_vec(),
         time_ms: reader.time_ms(),
+        last_seen: reader.last_seen(),
         unreached: reader.unreached(),
     };
     Ok((recovered, tail))

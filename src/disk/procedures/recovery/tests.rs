@@ -141,6 +141,17 @@ fn edit(server: &Server, part: &str, change: impl Fn(&mut Vec<u8>)) {
     put(server, &found);
 }
 
+/// Without that time, a member seems to have served until its start, and the others wait for the operator.
+#[test]
+fn the_log_dates_a_last_transaction_that_a_snapshot_covers() {
+    let server = stopped(1, false);
+    server.write_snapshot(&server.load().unwrap().tree, false).unwrap();
+    delete(&server, &["durableZxid"]);
+
+    let loaded = server.load().unwrap();
+    assert_eq!((loaded.recovered.replayed, loaded.tree.last_time_ms()), (0, Some(0)));
+}
+
 #[test]
 fn only_a_voter_keeps_an_accepted_epoch_above_its_record() {
     for (my_id, accepted) in [(1, 9), (3, 4)] {
