@@ -22,6 +22,8 @@ const REDIAL_MS: i64 = 1_000;
 const EARLY_REDIAL_MS: i64 = 200;
 /// An election that takes longer is not an ordinary fail-over: it slows down, and logs why it has no leader.
 const ORDINARY_ELECTION_MS: i64 = 3_000;
+/// How often a leader that waits for a quorum tells the missing voters that it leads.
+const ANNOUNCEMENT_MS: i64 = 1_000;
 
 impl Looking {
     fn voting(now_ms: i64) -> Looking {
@@ -216,6 +218,21 @@ impl<S: SharedTree> Step<'_, S> {
 
         for (from, notification) in quorum.failover.begin_role() {
             self.step_election(|election, out| election.receive(from, &notification, now_ms, out));
+        }
+    }
+
+    /// A leader can miss that its voters have elected another, because a notification is lost with its connection, or
+    /// replaced by the next one. It learns that from the other leader's answer to an announcement.
+    pub(super) fn announce_leadership_if_due(&mut self) {
+        let now_ms = self.cx.now.ms();
+        let Role::Leading(leading) = self.role else { return };
+        if now_ms - leading.announced_ms < ANNOUNCEMENT_MS || !leading.leader.awaits_connections() {
+            return;
+        }
+
+        leading.announced_ms = now_ms;
+        for voter in leading.leader.missing_voters() {
+            self.step_election(|election, out| election.repeat_leading(voter, out));
         }
     }
 

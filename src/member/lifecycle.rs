@@ -46,6 +46,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
 
         self.perform(out);
+        self.announce_leadership_if_due();
         self.apply_due();
     }
 

@@ -93,6 +93,8 @@ pub(super) struct Leading {
     pub learners: LearnerLinks,
     /// The earliest time of the next warning about voters that do not follow.
     pub warn_ms: i64,
+    /// When this server last told the voters that it leads.
+    pub announced_ms: i64,
     /// When the last packet of each voter arrived.
     pub contacts_ms: BTreeMap<ServerId, i64>,
     /// The last zxid of each voter that is kept out for another history. This leader's own zxids may reach it later.
@@ -111,6 +113,7 @@ impl Leading {
             phase,
             learners,
             warn_ms,
+            announced_ms: now.ms(),
             contacts_ms,
             foreign,
             claims,

@@ -294,13 +294,28 @@ impl Election {
         self.was_unanimous
     }
 
-    /// Whether this notification shows that a voter which elected this server is in another election now. A repetition
-    /// of the vote that elected it does not.
+    fn leads(&self) -> bool {
+        self.state == PeerState::Leading && !self.is_between_roles
+    }
+
+    /// Whether this notification shows that a voter which elected this server is in another election now, or that
+    /// another voter leads in a later epoch. A repetition of the vote that elected this server shows neither.
     pub(crate) fn is_abandoned_by(&self, from: ServerId, notification: &Notification) -> bool {
-        let leads = self.state == PeerState::Leading && !self.is_between_roles;
+        let Notification { state, vote, .. } = *notification;
         let elected = self.electors.as_ref().is_some_and(|electors| electors.contains(&from));
-        let repeats = (notification.vote.leader, notification.vote.round) == (self.me, self.current.round);
-        leads && elected && notification.state == PeerState::Looking && !repeats
+        let repeats = (vote.leader, vote.round) == (self.me, self.current.round);
+
+        let elector_left = state == PeerState::Looking && elected && !repeats;
+        let has_rival =
+            state == PeerState::Leading && self.membership.is_voter(from) && vote.epoch > self.current.epoch;
+        self.leads() && (elector_left || has_rival)
+    }
+
+    /// Tells a voter again that this server leads. A leader of a later epoch answers.
+    pub(crate) fn repeat_leading(&self, to: ServerId, out: &mut Vec<Output>) {
+        if self.leads() {
+            out.push(Output::Send(to, self.notification(self.state, self.current)));
+        }
     }
 
     /// Why the election has found no leader so far, for the log. `connected` tells which servers have a connection.
@@ -405,6 +420,9 @@ impl Election {
                 if self.should_answer(from, notification.vote, now_ms) {
                     out.push(Output::Send(from, self.notification(self.state, self.current)));
                 }
+            } else if notification.state == PeerState::Leading && notification.vote.epoch < self.current.epoch {
+                // Only the leader of the later epoch answers, so the exchange ends.
+                self.repeat_leading(from, out);
             }
             return;
         };

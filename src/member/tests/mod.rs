@@ -29,6 +29,7 @@ mod live;
 mod local_sessions;
 mod ordering;
 mod oversize;
+mod rival_leaders;
 mod sequences;
 mod sessions;
 mod shared_replies;

@@ -9,24 +9,28 @@ use std::collections::BTreeSet;
 const ABANDONED_TIMEOUT_MS: i64 = 1000;
 
 impl Leader {
-    /// Records that a voter which elected this leader is in another election.
+    /// Records that a voter which elected this leader is in another election, or has another leader.
     pub(crate) fn elector_left(&mut self, now_ms: i64) {
         self.abandoned_ms.get_or_insert(now_ms);
     }
 
-    /// Steps down if a voter that elected this leader entered another election at least [`ABANDONED_TIMEOUT_MS`] ago,
-    /// and the voters that are connected by now cannot establish the epoch. Returns whether it did.
+    /// Steps down if a voter that elected this leader left at least [`ABANDONED_TIMEOUT_MS`] ago, and the voters that
+    /// are connected by now cannot establish the epoch. Returns whether it did.
     pub(crate) fn step_down_if_abandoned(&mut self, now_ms: i64, out: &mut Vec<Output>) -> bool {
         let is_due = self.abandoned_ms.take_if(|since| now_ms - *since >= ABANDONED_TIMEOUT_MS).is_some();
-        if !is_due || self.ended || self.phase == Phase::Broadcast {
-            return false;
-        }
-        let connected = |id| id == self.me || self.link_of(id).is_some();
-        let steps_down = !self.voter_sets().all(|voters| voters.decide(self.granted_alone(), connected));
+        let steps_down = is_due && self.awaits_connections();
         if steps_down {
-            self.end(format!("a voter that elected this server is LOOKING again: {}", self.shortfall()), out);
+            let why = "a voter that elected this server is LOOKING again or has another leader";
+            self.end(format!("{why}: {}", self.shortfall()), out);
         }
         steps_down
+    }
+
+    /// Whether the epoch cannot be established until more voters connect.
+    pub(crate) fn awaits_connections(&self) -> bool {
+        let connected = |id| id == self.me || self.link_of(id).is_some();
+        let has_quorum = || self.voter_sets().all(|voters| voters.decide(self.granted_alone(), connected));
+        !self.ended && self.phase != Phase::Broadcast && !has_quorum()
     }
 
     /// The other voters that do not follow this leader.
