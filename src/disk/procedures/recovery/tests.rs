@@ -511,19 +511,21 @@ fn the_markers_of_version_1_are_imported() {
 }
 
 #[test]
-fn the_state_records_of_release_1_0_0_open() {
-    let opened = |name, expected| {
-        let server = released_by("c169e5d", name);
-        assert_starts(&server, &expected);
-        server.markers().state.unwrap()
-    };
-    let committed = Zxid::new(1, 4).0;
+fn the_released_state_records_of_version_2_open() {
+    for release in ["c169e5d", "1.1.0"] {
+        let opened = |name, expected| {
+            let server = released_by(release, name);
+            assert_starts(&server, &expected);
+            server.markers().state.unwrap()
+        };
+        let committed = Zxid::new(1, 4).0;
 
-    assert_eq!(opened("member", Start::Whole(4)).never_seen, [3]);
-    assert_eq!(opened("live-copy", Start::Incomplete(2)).acknowledged, committed);
-    assert_eq!(opened("recovered", Start::Whole(4)).phase, Phase::Chosen { rolls_back: false });
-    assert_eq!(opened("rejoining", Start::Incomplete(0)).phase, Phase::Rejoining);
-    assert_eq!(opened("standalone-run", Start::Whole(6)).standalone_after, Some(committed));
+        assert_eq!(opened("member", Start::Whole(4)).never_seen, [3]);
+        assert_eq!(opened("live-copy", Start::Incomplete(2)).acknowledged, committed);
+        assert_eq!(opened("recovered", Start::Whole(4)).phase, Phase::Chosen { rolls_back: false });
+        assert_eq!(opened("rejoining", Start::Incomplete(0)).phase, Phase::Rejoining);
+        assert_eq!(opened("standalone-run", Start::Whole(6)).standalone_after, Some(committed));
+    }
 }
 
 #[test]
