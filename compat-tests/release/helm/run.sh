@@ -30,6 +30,30 @@ check two-replicas is_refused replicas=2
 check no-memory-limit is_refused resources.limits=null
 check own-data-dir is_refused config.dataDir=/tmp
 
+# hook_says yes|no LINES: whether the preStop hook lets a member stop, if both other voters answer like a server with
+# these lines in its zoo.cfg.
+hook_says() {
+    local home port verdict=no
+    home="$(mktemp -d "$WORK/voter.XXXXXX")" port="$(free_ports 1)"
+    echo 1 >"$home/myid"
+    printf 'dataDir=%s\nclientPort=%s\ninitLimit=10\nsyncLimit=5\nadmin.enableServer=false\n%s\n' "$home" "$port" "$2" >"$home/zoo.cfg"
+    spawn "$home/log" "${SERVER_CMD%% *}" server "$home/zoo.cfg"
+    until "${SERVER_CMD%% *}" 4lw 127.0.0.1 "$port" srvr >"$home/srvr" 2>&1 || grep -q 'not currently serving' "$home/srvr"; do
+        running "$SPAWNED" || return 1
+        sleep 0.1
+    done
+
+    PATH="$(dirname "$(realpath "${SERVER_CMD%% *}")"):$PATH" ENSEMBLE_PORT="$port" \
+        bash -c ". $CHART/scripts/ensemble.sh; host() { echo 127.0.0.1; }; quorum_without 3 '1 2 3'" && verdict=yes
+    end_process "$SPAWNED"
+    echo "the hook says $verdict"
+    [ "$verdict" = "$1" ]
+}
+PEERS="$(free_ports 4)"
+check stop-beside-serving-voters hook_says yes ""
+check no-stop-beside-looking-voters hook_says no "server.1=127.0.0.1:$PEERS:$((PEERS + 1))
+server.2=127.0.0.1:$((PEERS + 2)):$((PEERS + 3))"
+
 if [ "$(id -u)" != 0 ] || ! unshare --mount --net --pid --fork true; then
     skip helm/replay "needs root and namespaces"
     exit

@@ -62,12 +62,15 @@ members() { ask_ensemble config | grep '^server\.'; }
 # voter_ids SERVER_LINES: in ascending order.
 voter_ids() { sed -n 's/^server\.\([0-9]*\)=.*:participant.*/\1/p' <<<"$1" | sort -n; }
 
+# is_synced ID: this server has caught up with a leader. As with zkCli.sh, the exit code of a failed `sync` is 0.
+is_synced() { [[ $(ask "$(host "$1")" sync /) == *"Sync is OK"* ]]; }
+
 # quorum_without ID VOTER_IDS: a majority of the voters follows the leader, not counting ID. They are asked by name,
 # because a voter whose DNS record is stale cannot be reached as the next leader.
 quorum_without() {
     local voter serving
     serving="$(for voter in $2; do
-        { [ "$voter" != "$1" ] && ask "$(host "$voter")" sync / >/dev/null 2>&1 && echo "$voter"; } &
+        { [ "$voter" != "$1" ] && is_synced "$voter" 2>/dev/null && echo "$voter"; } &
     done)"
     [ $((2 * $(wc -w <<<"$serving"))) -gt "$(wc -w <<<"$2")" ]
 }

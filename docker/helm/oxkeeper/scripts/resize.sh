@@ -69,7 +69,7 @@ next_change() {
         # With TLS, chart 0.1.0 published a loopback address. Adding the server again replaces its line.
         grep -qx "$id" <<<"$ids" && ! grep -q "^server\.$id=.*;127\.0\.0\.1:" <<<"$servers" && continue
         report "adding server $id when it has caught up"
-        ask "$(host "$id")" sync / && add_voter "$id"
+        is_synced "$id" && add_voter "$id"
         return 1
     done
 }
