@@ -485,7 +485,8 @@ impl Learner {
         out.push(Output::WriteEpoch(EpochFile::Current, self.epoch));
         self.send(&Packet::bare(kind::ACK, Zxid(self.epoch << 32)), out);
         self.phase = Phase::Synced;
-        self.deadline_ms = now_ms + self.times.init_ms;
+        // As in Apache ZooKeeper. An Oxkeeper leader sends PINGs while it waits for the rest of its quorum.
+        self.deadline_ms = now_ms + self.times.sync_ms;
     }
 
     fn up_to_date(&mut self, out: &mut Vec<Output>) -> Result<(), Violation> {

@@ -329,7 +329,31 @@ fn a_silent_leader_is_left() {
     follower.learner.tick(499, &mut follower.out);
     assert_eq!(follower.take(), Vec::<String>::new());
     follower.learner.tick(500, &mut follower.out);
-    assert!(matches!(follower.out[..], [Output::End(_)]));
+    assert_eq!(follower.take(), [r#"End("syncLimit expired while waiting for PING")"#]);
+}
+
+#[test]
+fn a_leader_that_falls_silent_after_newleader_is_left_at_sync_limit() {
+    let mut follower = Follower::synchronizing();
+    follower.receive(kind::NEWLEADER, z(2, 0), None).unwrap();
+    follower.take();
+
+    follower.learner.tick(499, &mut follower.out);
+    assert_eq!(follower.take(), Vec::<String>::new());
+    follower.learner.tick(500, &mut follower.out);
+    assert_eq!(follower.take(), [r#"End("syncLimit expired while waiting for UPTODATE")"#]);
+}
+
+#[test]
+fn a_leader_that_pings_may_wait_for_its_quorum_beyond_sync_limit() {
+    let mut follower = Follower::synchronizing();
+    follower.receive(kind::NEWLEADER, z(2, 0), None).unwrap();
+
+    for now_ms in [499, 998] {
+        follower.learner.tick(now_ms, &mut follower.out);
+        follower.learner.receive(Packet::bare(kind::PING, z(2, 0)), now_ms, &mut follower.out).unwrap();
+    }
+    assert!(!follower.out.iter().any(|output| matches!(output, Output::End(_))));
 }
 
 #[test]
