@@ -62,8 +62,9 @@ class Host:
                 process.terminate()
 
     @contextlib.contextmanager
-    def serving(self, user=SERVICE):
-        with self.process([self.program, "server", self.config], user, stdout=subprocess.DEVNULL) as server:
+    def serving(self, user=SERVICE, name=None):
+        command = [name or self.program, "server", self.config]
+        with self.process(command, user, executable=self.program, stdout=subprocess.DEVNULL) as server:
             deadline = time.monotonic() + TIMEOUT_SECONDS
             while "Mode:" not in self.attempt("4lw", "127.0.0.1", str(self.port), "srvr").stdout:
                 assert server.poll() is None and time.monotonic() < deadline, "the server does not start"
@@ -143,6 +144,16 @@ def ports_in_use(host):
             host.configure(*lines, "audit.enable=true", "audit.file=audit.log")
             with host.unchanged():
                 host.run("server", host.config, code=code, says=str(taken))
+
+
+def check_knows_whose_port_it_is(host):
+    with host.serving(name="coordinator"):
+        host.run("check", host.config, user=0, says="a server is using the data directory")
+
+        with socket.create_server(("127.0.0.1", host.spare_ports[0])) as port, host.process(["cat"], OTHER, pass_fds=[port.fileno()]) as other:
+            port.close()
+            host.configure(f"clientPort={host.spare_ports[0]}")
+            host.run("check", host.config, user=0, code=2, says=f"by process {other.pid}")
 
 
 def ports_are_held(host):
@@ -309,9 +320,9 @@ def watchdog(host):
                 assert not is_fed or systemd.recv(256) == b"WATCHDOG=1"
 
 
-CHECKS = [java_of_another_user, invisible_writer, hidden_processes, ports_in_use, ports_are_held, refused_start_purges_nothing,
-          late_credentials, late_dynamic_configuration, root_leaves_no_files, root_prepares_the_service, backups_of_another_user,
-          backups_leave_space, tools_find_the_logs, journal_priorities, watchdog]
+CHECKS = [java_of_another_user, invisible_writer, hidden_processes, ports_in_use, check_knows_whose_port_it_is, ports_are_held,
+          refused_start_purges_nothing, late_credentials, late_dynamic_configuration, root_leaves_no_files, root_prepares_the_service,
+          backups_of_another_user, backups_leave_space, tools_find_the_logs, journal_priorities, watchdog]
 
 
 def main():

@@ -13,7 +13,7 @@ use crate::consensus::membership::startup::is_from_reconfig;
 use crate::consensus::zab::Voters;
 use crate::disk::markers::{MemberState, Phase};
 use crate::disk::procedures::Storage;
-use crate::disk::{Disk, DryDisk, StoreError, process_scan};
+use crate::disk::{Dirs, Disk, DryDisk, StoreError, process_scan};
 use crate::member::{SPLIT_ADVICE, binds, recovery_advice};
 use crate::os::resolver::look_up;
 use crate::state::tree::NodeId;
@@ -64,7 +64,8 @@ pub(crate) fn dry_run_settings(config: &Config, is_in_use: bool) -> Result<(), S
     endpoints.extend(clients::endpoints(config)?);
     endpoints.extend(peers::endpoints(config));
     compare_members(config, &endpoints)?;
-    try_ports(&endpoints, is_in_use)
+    let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
+    try_ports(&endpoints, is_in_use.then_some(&dirs))
 }
 
 /// Loads the data and chooses the membership.
@@ -180,12 +181,13 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     one.port() > 0 && one.port() == other.port() && (is_any || one.ip() == other.ip())
 }
 
-fn try_ports(endpoints: &[Endpoint], is_in_use: bool) -> Result<(), ServerError> {
+/// `in_use` are the data directories, if a server runs on them.
+fn try_ports(endpoints: &[Endpoint], in_use: Option<&Dirs>) -> Result<(), ServerError> {
     let (mut taken, mut failures) = (Vec::<(SocketAddr, &str)>::new(), Vec::new());
     for endpoint in endpoints {
         let opened = endpoint.open(|address| match taken.iter().find(|(other, _)| overlap(*other, address)) {
             Some((_, key)) => Err(io::Error::other(format!("it is also {key}"))),
-            None => try_port(address, is_in_use).map(|()| address),
+            None => try_port(address, in_use).map(|()| address),
         });
         match opened {
             Ok(address) => taken.push((address, &endpoint.key)),
@@ -203,10 +205,13 @@ fn try_ports(endpoints: &[Endpoint], is_in_use: bool) -> Result<(), ServerError>
 }
 
 /// Binds without listening, which fails on a port in use and disturbs no other program.
-fn try_port(address: SocketAddr, is_in_use: bool) -> io::Result<()> {
+fn try_port(address: SocketAddr, in_use: Option<&Dirs>) -> io::Result<()> {
+    // An Oxkeeper server under any name keeps its directory open, to lock it.
+    let is_server = |pid, dirs: &Dirs| process_scan::is_server(pid) || process_scan::has_open(pid, &dirs.snapshots);
+
     match socket_at(address) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => match process_scan::listener(address.port()) {
-            owner if is_in_use && owner.is_none_or(process_scan::is_server) => Ok(()),
+            owner if in_use.is_some_and(|dirs| owner.is_none_or(|pid| is_server(pid, dirs))) => Ok(()),
             Some(pid) => Err(io::Error::other(format!("{error}, by process {pid}"))),
             None => Err(io::Error::other(format!(
                 "{error}; if it is another user's server on this data, run the check as that user"
@@ -278,7 +283,7 @@ fn compare_members(config: &Config, own: &[Endpoint]) -> Result<(), ServerError>
 
 #[cfg(test)]
 pub(super) fn assert_dry_run_fails_too(config: &Config, refusal: Option<&ServerError>) {
-    let dirs = crate::disk::Dirs::new(&config.data_dir, Some(&config.data_log_dir));
+    let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
     // `oxkeeper check` accepts a locked directory, because it assumes that the running server will be stopped first.
     if let Some(refusal) = refusal.filter(|_| !crate::disk::FolderLock::is_taken(&dirs.snapshots)) {
         let result = dry_run_recovery(config, false).and_then(|data| dry_run_settings(&data.config, false));

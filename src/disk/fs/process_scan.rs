@@ -9,7 +9,7 @@ use super::dirs::Dirs;
 use super::real_disk::RealDisk;
 use crate::config::Properties;
 use crate::os::platform::{self, command_line, identity, processes, small_file};
-pub(crate) use crate::os::platform::{listener, user_of};
+pub(crate) use crate::os::platform::{has_open, listener, user_of};
 
 /// What the command line and the configuration of a process say about the directories.
 enum Claim {

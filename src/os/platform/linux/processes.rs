@@ -74,6 +74,12 @@ pub fn has_other_writer(path: &Path) -> bool {
     can_see_own && !is_own() && super::files::refuses_read_lease(path)
 }
 
+/// Whether a process has a file or directory open, if this user may inspect it.
+pub(crate) fn has_open(pid: u32, path: &Path) -> bool {
+    let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    identity(path).is_some_and(|file| descriptors.any(|entry| identity(&entry.path()) == Some(file)))
+}
+
 /// Another process that has a file in one of the directories open for writing, and that file.
 pub fn writer(directories: &[&Path]) -> Option<(u32, PathBuf)> {
     processes().find_map(|pid| Some((pid, open_file(directories, pid)?)))

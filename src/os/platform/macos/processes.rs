@@ -56,6 +56,11 @@ pub fn listener(port: u16) -> Option<u32> {
     pids.lines().filter_map(|pid| pid.parse().ok()).find(|pid| *pid != std::process::id())
 }
 
+pub(crate) fn has_open(pid: u32, path: &Path) -> bool {
+    let pids = lsof([OsStr::new("-t"), OsStr::new("--"), path.as_os_str()]).unwrap_or_default();
+    pids.lines().any(|line| line.parse() == Ok(pid))
+}
+
 pub fn writer(directories: &[&Path]) -> Option<(u32, PathBuf)> {
     directories.iter().find_map(|dir| {
         // One field a line: the process id, then the access mode and the name of each of its files.
