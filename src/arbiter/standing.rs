@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 pub fn shortfall(state: &MemberState, me: ServerId, last: Zxid, matches_lineage: bool) -> Option<String> {
     let last = state.standalone_writes_after(last).unwrap_or(last).max(Zxid::ZERO);
     if let Some(owner) = state.server_id.filter(|owner| *owner != me) {
-        Some(format!("the directory is a copy of that of server.{owner}"))
+        Some(format!("the directory is a copy of that of server.{owner}, or myid is wrong"))
     } else if !matches_lineage || state.standalone_after == Some(-1) {
         Some("its snapshots and logs were replaced".into())
     } else {

@@ -171,8 +171,10 @@ fn data(config: &Config, is_in_use: bool, findings: &mut Vec<Finding>) -> Option
     let is_unfinished =
         |text: &str| is_in_use && ["torn tail", "invalid snapshot"].iter().any(|part| text.contains(part));
     logged.dedup();
-    let level = |text: &str| if is_unfinished(text) { Level::Fine } else { Level::Warning };
-    findings.extend(logged.into_iter().map(|text| Finding::new(level(&text), text)));
+    findings.extend(logged.into_iter().map(|text| match is_unfinished(&text) {
+        true => note(format!("the running server is probably still writing a file. A start would now log: {text}")),
+        false => Finding::new(Level::Warning, text),
+    }));
     let data = loaded.map_err(|error| findings.push(Finding::new(Level::Risk, error.to_string()))).ok()?;
     // Scripts check a member between its recovery and its start, so a choice must not change the exit code.
     let level = if data.is_chosen { Level::Fine } else { Level::Warning };

@@ -556,7 +556,7 @@ fn check_and_doctor_predict_the_same_guards() {
     let earlier = "server.1=127.0.0.1:1:2\nserver.8=127.0.0.1:7:8\nserver.9=127.0.0.1:9:10";
     for (state, expected) in [
         (MemberState { acknowledged: 0x1_0000_0009, ..MemberState::new(1) }, "may be incomplete"),
-        (MemberState { server_id: Some(2), ..MemberState::new(1) }, "a copy of that of server.2"),
+        (MemberState { server_id: Some(2), ..MemberState::new(1) }, "a copy of that of server.2, or myid is wrong"),
         (MemberState { standalone_after: Some(0x1_0000_0002), ..MemberState::new(1) }, "before the others"),
         (MemberState { server_lists: vec![earlier.into()], ..MemberState::new(1) }, "earlier_voters"),
     ] {
