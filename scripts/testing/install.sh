@@ -38,7 +38,11 @@ need_go() { has go || packages golang-go; }
 # need_java [POM...]: a JDK, Apache ZooKeeper, and the jars of these files in compat-tests/lib/poms.
 need_java() {
     { has javac || packages default-jdk-headless; } && { has mvn || packages maven; } || return 1
-    (. compat-tests/lib/common.sh && for pom in zookeeper "$@"; do resolve "$pom" || exit 1; done)
+    (
+        # Maven runs for a few seconds, too short for the JVM's optimizing compiler to pay off.
+        export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}"
+        . compat-tests/lib/common.sh && for pom in zookeeper "$@"; do resolve "$pom" || exit 1; done
+    )
 }
 
 need_kazoo() {
