@@ -112,6 +112,12 @@ pub(crate) fn damaged_membership(disk: &impl Disk, dirs: &Dirs) -> Option<PathBu
     matches!(read_text(disk, &path), Ok(Some(text)) if Saved::parse(&text).is_none()).then_some(path)
 }
 
+/// Whether the data has a later reconfiguration than the configured server list.
+pub(crate) fn is_list_outdated(config: &Config, config_node: Option<&[u8]>) -> bool {
+    let logged = config_node.and_then(|text| parse(text).ok());
+    logged.is_some_and(|logged| is_from_reconfig(&logged) && logged.version > config.more.ensemble.version)
+}
+
 /// Whether a reconfig transaction created this configuration. If the counter of its version is 0, a leader has only
 /// assigned the start of its epoch to the server list in the configuration files.
 pub(crate) fn is_from_reconfig(ensemble: &Ensemble) -> bool {

@@ -39,8 +39,29 @@ fn a_scheduled_snapshot_waits_until_it_replaces_no_other() {
 }
 
 #[test]
-fn a_member_with_a_damaged_membership_starts_without_data() {
+fn a_member_with_a_damaged_membership_keeps_its_data_and_rejoins() {
     let (storage, _) = member(0, &[Zxid::new(1, 1)]);
+    let file = storage.dirs.snapshots.join("membership");
+    storage.disk.install(&file, vec![0; 4]);
+
+    assert_eq!(storage.load().unwrap().tree.zxid(), Zxid::new(1, 1));
+    assert_eq!(storage.markers().state.unwrap().phase, disk::markers::Phase::Rejoining);
+    assert!(!storage.disk.is_file(&file));
+}
+
+#[test]
+fn a_member_with_a_damaged_membership_and_an_outdated_server_list_starts_without_data() {
+    let (storage, _) = member(0, &[]);
+    let zxid = Zxid::new(1, 1);
+    let header = TxnHeader { client_id: 7, cxid: 0, zxid: zxid.0, time_ms: 0, op: OpCode::RECONFIG.0 };
+    let list = b"server.1=a:1:2\nserver.3=c:1:2\nversion=100000001";
+    let txn = Txn::SetData { path: Some("/zookeeper/config".into()), data: Some(list), version: -1 };
+    let mut record = Vec::new();
+    TxnRecord { header, txn, digest: None }.encode(&mut record);
+    let mut log = storage.open_log(LogOptions { preallocate: 0, ..LogOptions::default() }, 0, 0);
+    log.flush(&[LogEntry { zxid, record: record.into(), since_us: 0 }], |_| {}).unwrap();
+    assert!(storage.load().unwrap().loss.is_none());
+
     storage.disk.install(&storage.dirs.snapshots.join("membership"), vec![0; 4]);
     assert!(storage.load().unwrap().loss.is_some() && storage.load().unwrap().loss.is_some());
 }

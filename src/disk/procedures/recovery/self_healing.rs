@@ -4,14 +4,14 @@
 
 use super::startup::{LoadTimes, Loaded};
 use super::verdict::{EpochRepair, Excuse, Shortfall, misplaced_logs};
-use crate::consensus::membership::startup::{RESET_FILE, damaged_membership};
+use crate::consensus::membership::startup::{RESET_FILE, damaged_membership, is_list_outdated};
 use crate::disk::format::epoch::{EPOCHS, valid_epoch};
 use crate::disk::fs::set_aside::{SUPERSEDED, set_aside};
 use crate::disk::markers::{self, Damage, MemberState, Phase, Record};
 use crate::disk::procedures::{Storage, supersede};
 use crate::disk::{self, Disk, EpochFile, Epochs, Fresh, Recovered, StoreError, Watermark};
 use crate::state::tree::Tree;
-use crate::wire::proto::Zxid;
+use crate::wire::proto::{Zxid, path};
 
 /// When the files are loaded.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,9 +33,8 @@ impl<D: Disk> Storage<D> {
         for Damage { path, what } in Record::read(&self.disk, &self.dirs).damage {
             tracing::warn!(path = %path.display(), what, "a file of the state record is damaged or missing");
         }
-        self.give_up_damaged_membership()?;
         self.repair_observers_epoch()?;
-        let loaded = self.load_or_report(Occasion::Start)?;
+        let loaded = self.give_up_damaged_membership(self.load_or_report(Occasion::Start)?)?;
         // Zab does not write the file again if the leader has the epoch that the record names.
         let accepted = loaded.loss.as_ref().map(|_| self.epochs_without_data().accepted);
         if let Some(accepted) = accepted.filter(|epoch| Some(*epoch) != self.valid_epoch(EpochFile::Accepted)) {
@@ -107,14 +106,27 @@ impl<D: Disk> Storage<D> {
         self.write_epoch(EpochFile::Accepted, recorded)
     }
 
-    /// Only a sync with the leader can replace a damaged `membership`, and no server starts beside one.
-    fn give_up_damaged_membership(&self) -> Result<(), StoreError> {
-        let Storage { disk, dirs, .. } = self;
+    /// No server starts beside a damaged `membership`. Without it, the member may have forgotten a reconfiguration that
+    /// it has acknowledged, so it rejoins. It keeps its data, unless it needs that file to replace an outdated server list.
+    fn give_up_damaged_membership(&self, loaded: Loaded) -> Result<Loaded, StoreError> {
+        let Storage { disk, dirs, config, .. } = self;
         let is_needed = self.heals() && !disk.is_file(&dirs.snapshots.join(RESET_FILE));
-        let Some(path) = damaged_membership(disk, dirs).filter(|_| is_needed) else { return Ok(()) };
-        let phase = Phase::Replacing(format!("{}: the checksum is wrong", path.display()));
-        self.update_record(|record| self.member_state(record).phase = phase)?;
-        set_aside(disk, &dirs.snapshots, &path.file_name().unwrap_or_default().to_string_lossy(), SUPERSEDED)
+        let Some(path) = damaged_membership(disk, dirs).filter(|_| is_needed) else { return Ok(loaded) };
+
+        let why = format!("{}: the checksum is wrong", path.display());
+        let is_outdated = is_list_outdated(config, loaded.tree.get(path::CONFIG).and_then(|node| node.data()));
+        tracing::warn!("{why}; using the configured server list until this member has synchronized with a leader");
+        self.update_record(|record| {
+            let state = self.member_state(record);
+            if is_outdated {
+                state.phase = Phase::Replacing(why);
+            } else if state.phase == Phase::Settled {
+                state.phase = Phase::Rejoining;
+            }
+        })?;
+        set_aside(disk, &dirs.snapshots, &path.file_name().unwrap_or_default().to_string_lossy(), SUPERSEDED)?;
+
+        if is_outdated { self.load_or_report(Occasion::Start) } else { Ok(loaded) }
     }
 
     /// Runs between reading the data and repairing it, because the repair erases the evidence of a shortfall. Returns
