@@ -274,7 +274,8 @@ impl Check<'_> {
         (files.dropped, files.is_damaged) = (None, !is_saved);
         if !is_saved {
             files.suffer();
-            (files.kept, files.standalone_write, files.accepted_epoch, files.current_epoch) = (None, None, -1, -1);
+            (files.kept, files.accepted_epoch, files.current_epoch) = (None, -1, -1);
+            self.loses_standalone_writes(n);
         }
     }
 

@@ -81,14 +81,23 @@ impl Check<'_> {
                 self.state.may_doubt.fill(true);
             }
         }
-        if harm == Harm::Data {
-            (files.standalone_write, files.dropped) = (None, None);
-        }
         files.suffer();
+        if harm == Harm::Data {
+            files.dropped = None;
+            self.loses_standalone_writes(n);
+        }
+    }
+
+    /// The other members cannot know that an accident has destroyed these writes, and may still wait for them.
+    pub(super) fn loses_standalone_writes(&mut self, n: usize) {
+        if self.state.files[n].standalone_write.take().is_some() {
+            self.state.may_expect_standalone.fill(true);
+        }
     }
 
     /// Other data directories take the place of those of member `n`. Its configuration files stay.
     pub fn replaced(&mut self, n: usize, other: Files) {
+        self.loses_standalone_writes(n);
         let files = &mut self.state.files[n];
         files.suffer();
         let lacks_data = other.lacks_data || other.durable < files.durable;
