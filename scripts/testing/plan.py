@@ -33,9 +33,10 @@ FAST = [
     Step("fmt", ("toolchain",), load=0.2),
     Step("lint", ("install",), load=0.2),
     Step("deny", ("install",), load=0.2),
+    # These two often use only one core, so they run while scenarios can use the other.
+    cargo("clippy", 1),
+    cargo("doc", 1),
     Step("rust", ("build-tests",), load=1, uses_cargo=True),
-    cargo("clippy"),
-    cargo("doc"),
     # The last step that uses Cargo must be able to use all cores.
     cargo("seeds"),
     scenario("kazoo", 0.2),
