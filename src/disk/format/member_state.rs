@@ -116,12 +116,17 @@ impl MemberState {
 
     /// A standalone server starts on a member's data, which ends at `last`.
     pub(crate) fn begin_standalone_run(&mut self, last: Zxid, last_write: Zxid, is_new_database: bool) {
-        if self.standalone_after.is_none() || last_write.0 <= self.standalone_idle_until {
+        if self.standalone_after.is_none() || self.is_idle_standalone_run(last_write) {
             self.standalone_idle_until = last.0;
         }
 
         // A new database counts as a write. Otherwise the member would vote with its old epoch and an empty tree.
         self.standalone_after = Some(if is_new_database { -1 } else { self.standalone_after.unwrap_or(last.0) });
+    }
+
+    /// Whether a standalone server has run on this data, and its clients have changed no znode.
+    pub(crate) fn is_idle_standalone_run(&self, last_write: Zxid) -> bool {
+        self.standalone_after.is_some() && last_write.0 <= self.standalone_idle_until
     }
 
     /// The last zxid from the ensemble, if a standalone server has written since. `last` is the last zxid on disk.

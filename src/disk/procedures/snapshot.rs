@@ -208,6 +208,7 @@ impl<D: Disk> SnapshotJob<D> {
             self.attempt = Some(attempt);
             return Ok(None);
         };
+        self.storage.note_idle_standalone_run(end.0, tree.read(Tree::last_write));
         let snapshot = self.finish(attempt, end)?;
         if !self.is_partial {
             match disk::forget_outdated(&self.storage.disk, &self.storage.dirs) {

@@ -66,6 +66,33 @@ fn a_member_with_a_damaged_membership_and_an_outdated_server_list_starts_without
     assert!(storage.load().unwrap().loss.is_some() && storage.load().unwrap().loss.is_some());
 }
 
+/// Runs a standalone server on a member's data: it logs `txn` and takes a snapshot. Returns whether the member then
+/// takes that run for one with writes.
+fn counts_as_standalone_write(op: OpCode, txn: Txn<'_>) -> bool {
+    let (member, _) = member(0, &[Zxid::new(1, 1)]);
+    let config = Config { data_dir: "/data".into(), data_log_dir: "/data".into(), ..Config::default() };
+    let standalone = Storage::new(member.disk.clone(), &config, || 0);
+    standalone.finish_start(&mut standalone.load().unwrap()).unwrap();
+
+    let zxid = Zxid::new(1, 2);
+    let header = TxnHeader { client_id: 7, cxid: 0, zxid: zxid.0, time_ms: 0, op: op.0 };
+    let mut record = Vec::new();
+    TxnRecord { header, txn, digest: None }.encode(&mut record);
+    let mut log = standalone.open_log(LogOptions { preallocate: 0, ..LogOptions::default() }, 0, 0);
+    log.flush(&[LogEntry { zxid, record: record.into(), since_us: 0 }], |_| {}).unwrap();
+    standalone.write_snapshot(&standalone.load().unwrap().tree, false).unwrap();
+
+    member.load().unwrap().tree.last_write().0 > member.markers().state.unwrap().standalone_idle_until
+}
+
+#[test]
+fn a_snapshot_keeps_a_standalone_run_without_writes_apart_from_one_with_writes() {
+    assert!(!counts_as_standalone_write(OpCode::CREATE_SESSION, Txn::CreateSession { timeout_ms: 5000 }));
+
+    let write = Txn::SetData { path: Some("/zookeeper".into()), data: Some(b"x"), version: 1 };
+    assert!(counts_as_standalone_write(OpCode::SET_DATA, write));
+}
+
 #[test]
 fn the_committed_marker_exists_before_a_member_serves_and_is_never_reset() {
     let (storage, _) = member(0, &[]);

@@ -245,6 +245,19 @@ impl<D: Disk> Storage<D> {
         self.write_epoch(EpochFile::Current, current)
     }
 
+    /// Runs before a snapshot up to `last` is completed. A later start reads no log before that snapshot, and would take
+    /// a standalone server's sessions for writes. After a failure it does so, which loses no data.
+    pub(in crate::disk::procedures) fn note_idle_standalone_run(&self, last: Zxid, last_write: Zxid) {
+        let applies = !self.config.is_quorum() && self.config.self_healing_enabled();
+        if !applies || !self.markers().state.is_some_and(|state| state.is_idle_standalone_run(last_write)) {
+            return;
+        }
+
+        if let Err(error) = self.update_record(|record| self.member_state(record).standalone_idle_until = last.0) {
+            tracing::warn!(%error, "cannot record that this standalone server has taken no writes");
+        }
+    }
+
     /// The epochs of a member whose data cannot be used. Its `currentEpoch` stays as it is, even if it is invalid.
     pub(in crate::disk::procedures) fn epochs_without_data(&self) -> Epochs {
         let recorded = self.markers().state.map(|state| *state.accepted.end()).filter(|epoch| EPOCHS.contains(epoch));
