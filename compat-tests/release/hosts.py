@@ -150,10 +150,13 @@ def check_knows_whose_port_it_is(host):
     with host.serving(name="coordinator"):
         host.run("check", host.config, user=0, says="a server is using the data directory")
 
-        with socket.create_server(("127.0.0.1", host.spare_ports[0])) as port, host.process(["cat"], OTHER, pass_fds=[port.fileno()]) as other:
-            port.close()
-            host.configure(f"clientPort={host.spare_ports[0]}")
-            host.run("check", host.config, user=0, code=2, says=f"by process {other.pid}")
+        # The second process looks like a server on other data.
+        for name, taken in zip(["cat", host.program], host.spare_ports, strict=False):
+            port = socket.create_server(("127.0.0.1", taken))
+            with port, host.process([name], OTHER, executable="cat", pass_fds=[port.fileno()]) as other:
+                port.close()
+                host.configure(f"clientPort={taken}")
+                host.run("check", host.config, user=0, code=2, says=f"by process {other.pid}")
 
 
 def ports_are_held(host):

@@ -206,12 +206,9 @@ fn try_ports(endpoints: &[Endpoint], in_use: Option<&Dirs>) -> Result<(), Server
 
 /// Binds without listening, which fails on a port in use and disturbs no other program.
 fn try_port(address: SocketAddr, in_use: Option<&Dirs>) -> io::Result<()> {
-    // An Oxkeeper server under any name keeps its directory open, to lock it.
-    let is_server = |pid, dirs: &Dirs| process_scan::is_server(pid) || process_scan::has_open(pid, &dirs.snapshots);
-
     match socket_at(address) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => match process_scan::listener(address.port()) {
-            owner if in_use.is_some_and(|dirs| owner.is_none_or(|pid| is_server(pid, dirs))) => Ok(()),
+            owner if in_use.is_some_and(|dirs| owner.is_none_or(|pid| process_scan::is_server_of(pid, dirs))) => Ok(()),
             Some(pid) => Err(io::Error::other(format!("{error}, by process {pid}"))),
             None => Err(io::Error::other(format!(
                 "{error}; if it is another user's server on this data, run the check as that user"

@@ -5,11 +5,12 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use super::directory_lock::FolderLock;
 use super::dirs::Dirs;
 use super::real_disk::RealDisk;
 use crate::config::Properties;
-use crate::os::platform::{self, command_line, identity, processes, small_file};
-pub(crate) use crate::os::platform::{has_open, listener, user_of};
+use crate::os::platform::{self, command_line, has_open, identity, processes, small_file};
+pub(crate) use crate::os::platform::{listener, user_of};
 
 /// What the command line and the configuration of a process say about the directories.
 enum Claim {
@@ -84,6 +85,19 @@ pub fn is_server(pid: u32) -> bool {
     is_own_program || arguments.iter().any(|argument| is_server_class(argument) || argument.contains("oxkeeper"))
 }
 
+/// Whether a process is the server that the caller has found on these directories.
+pub(crate) fn is_server_of(pid: u32, dirs: &Dirs) -> bool {
+    if FolderLock::is_taken(&dirs.snapshots) {
+        // An Oxkeeper server keeps its directory open, to lock it.
+        has_open(pid, &dirs.snapshots)
+    } else if apache_process(dirs).is_some() {
+        !matches!(claim(pid, dirs), Claim::Unrelated)
+    } else {
+        // The file system may have no locks, so only the command line is left.
+        is_server(pid)
+    }
+}
+
 /// The id and the command line of the Apache ZooKeeper server that is configured for these directories.
 pub(crate) fn apache_process(dirs: &Dirs) -> Option<(u32, Vec<String>)> {
     let own: Vec<_> = lineage(std::process::id()).collect();
@@ -147,7 +161,6 @@ fn is_server_class(argument: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::FolderLock;
     use std::fs;
     use std::io::BufRead;
     use std::path::Path;
