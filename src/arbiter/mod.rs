@@ -153,7 +153,10 @@ impl Arbiter {
         state.never_seen = Vec::from_iter(newcomers.iter().copied());
 
         let standalone = state.standalone_writes_after(last).filter(|_| !mutant::is(Mutant::StandaloneRunIgnored));
-        let described = recorded.up_to(standalone.unwrap_or(Zxid(i64::MAX))).merged(&data.lineage());
+        let described = match standalone {
+            Some(after) => recorded.despite_standalone_run(after, last, data.digest()).merged(&data.lineage()),
+            None => recorded.merged(&data.lineage()),
+        };
         let disputes = Disputes::new(state.disputed.filter(|_| loss.is_none()));
         let commitment = commitment::Commitment::new(markers.committed, data, described.is_some(), standalone);
         let finding = match loss {

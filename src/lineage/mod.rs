@@ -28,6 +28,11 @@ fn same(one: Identity, other: Identity) -> Option<bool> {
     Some(one? == other?)
 }
 
+/// Identifies a standalone run by the digest of the tree that it has left.
+fn run_identity(after: Zxid, last: Zxid, digest: u64) -> Identity {
+    tracker::hash([after.0, last.0, digest.cast_signed()])
+}
+
 /// Consecutive transactions of one leader, or of one standalone run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[i64; 5]", into = "[i64; 5]")]
@@ -192,11 +197,17 @@ impl Lineage {
         let Some(entry) = self.entries.last_mut().filter(|entry| entry.start < after && after < entry.last) else {
             return self;
         };
-        let id = tracker::hash([after.0, entry.last.0, digest.cast_signed()]);
-        let run = Entry { after, start: after, id, ..*entry };
+        let run = Entry { after, start: after, id: run_identity(after, entry.last, digest), ..*entry };
         entry.end_at(after);
         self.push(run);
         self
+    }
+
+    /// The part of a recorded lineage that still holds after a standalone run. That includes the run itself if it was
+    /// recorded with this tree: other members may know it by that identity, whichever files a later start reads.
+    pub fn despite_standalone_run(&self, after: Zxid, last: Zxid, digest: u64) -> Lineage {
+        let is_run = |entry: &Entry| entry.last == last && entry.id == run_identity(entry.start, last, digest);
+        if self.entries.last().is_some_and(is_run) { self.clone() } else { self.up_to(after) }
     }
 
     /// Whether a standalone run has used this zxid or an earlier one of its epoch.

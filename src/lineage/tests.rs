@@ -93,6 +93,20 @@ fn a_standalone_run_on_an_empty_tree_is_recognized_without_its_log() {
 }
 
 #[test]
+fn a_recorded_standalone_run_keeps_its_identity_while_the_tree_is_the_same() {
+    let transactions = history(&[(0, 1, 6)]);
+    let recorded = observed(&transactions, 6).with_standalone_run(Zxid::ZERO, 7);
+    let descendant = recorded.clone().led_to(Zxid::new(2, 9));
+    let from_log = |digest| {
+        let kept = recorded.despite_standalone_run(Zxid::ZERO, Zxid(6), digest);
+        kept.merged(&observed(&transactions, 0)).unwrap().with_standalone_run(Zxid::ZERO, digest)
+    };
+
+    assert_eq!(descendant.relation_to(&from_log(7)), Relation::Contains);
+    assert_eq!(descendant.relation_to(&from_log(8)), Relation::Unknown);
+}
+
+#[test]
 fn partial_knowledge_never_gives_a_wrong_answer() {
     let mut random = SmallRng::seed_from_u64(1);
     let mut epochs = |first: u32, leader| {
