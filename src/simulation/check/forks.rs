@@ -56,8 +56,9 @@ fn changes_znode((_, record): &Transaction) -> bool {
 }
 
 impl Files {
+    /// A DIFF may have appended to an unrelated standalone run, so the last transaction does not stand for its writes.
     pub fn contains(&self, other: &Files) -> bool {
-        other.transactions.last().is_none_or(|last| contains(&self.transactions, last))
+        other.transactions.last().into_iter().chain(&other.standalone_write).all(|it| contains(&self.transactions, it))
     }
 
     /// The transactions that such files had are unknown.
