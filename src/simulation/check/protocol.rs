@@ -41,7 +41,7 @@ pub struct RoleView {
     /// How many of its transactions it has applied as committed.
     pub(super) applied: Option<usize>,
     stop: Option<Stop>,
-    has_stopped: bool,
+    pub has_stopped: bool,
     pub(super) last_reads: LastReads,
     /// The learners that have sent ACKEPOCH, and those of them that may count.
     pub(super) present: Servers,
@@ -84,8 +84,6 @@ pub struct LinkView {
     acked: Option<Zxid>,
     /// The links whose SNAP syncs were running when it was ready for one.
     syncs_before: Vec<LinkId>,
-    /// SNAP came after the core had stopped. The reader then takes the snapshot for a malformed packet.
-    pub has_ignored_snap: bool,
 }
 
 impl Check<'_> {
@@ -424,7 +422,6 @@ impl Check<'_> {
         }
         let view = &mut link.view;
         view.is_cumulative |= extension::announcement(packet).is_some_and(|it| it.0.contains(&Field::Cumulative));
-        view.has_ignored_snap |= packet.kind == kind::SNAP && p.role.has_stopped;
         match packet.kind {
             kind::FOLLOWERINFO if p.role.epoch.is_none() => {
                 p.role.reported_epoch = p.role.reported_epoch.max(packet.zxid.0 >> 32);
