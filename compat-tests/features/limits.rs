@@ -88,6 +88,10 @@ fn a_disk_budget_refuses_writes_and_a_purge_makes_room_again() {
         // What is beyond the newest three snapshots is of no use to the server.
         let dirs = Dirs::new(folder.path(), None);
         until_taken(ErrorCode::QUOTA_EXCEEDED, async || {
+            // On a busy machine, the snapshots so far may need all logs. Sessions add the transactions for new ones.
+            let (session, _events) = Client::connect(&[server.address()], &Options::default()).await.unwrap();
+            session.close().await.unwrap();
+
             purge(&RealDisk, &dirs, 3).unwrap();
             create(&client, "/c", b"").await
         })
