@@ -193,6 +193,24 @@ mod tests {
     }
 
     #[test]
+    fn a_java_server_on_other_data_is_not_the_server_of_a_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let servers = ["data", "other"].map(|name| {
+            fs::create_dir_all(directory.path().join(name).join("version-2")).unwrap();
+            fake_java_server(directory.path(), &["2181", name])
+        });
+        let dirs = Dirs::new(&directory.path().join("data"), None);
+
+        let found = servers.each_ref().map(|server| is_server_of(server.id(), &dirs));
+        for mut server in servers {
+            drop(server.stdin.take());
+            server.wait().unwrap();
+        }
+
+        assert_eq!(found, [true, false]);
+    }
+
+    #[test]
     fn a_directory_of_a_running_java_server_cannot_be_locked() {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
