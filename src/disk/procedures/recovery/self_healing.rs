@@ -246,7 +246,8 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Runs before a snapshot up to `last` is completed. A later start reads no log before that snapshot, and would take
-    /// a standalone server's sessions for writes. After a failure it does so, which loses no data.
+    /// a standalone server's sessions for writes. If the record cannot be written, that start counts the sessions as
+    /// writes, which loses no data.
     pub(in crate::disk::procedures) fn note_idle_standalone_run(&self, last: Zxid, last_write: Zxid) {
         let applies = !self.config.is_quorum() && self.config.self_healing_enabled();
         if !applies || !self.markers().state.is_some_and(|state| state.is_idle_standalone_run(last_write)) {
