@@ -96,7 +96,7 @@ impl Guard {
             Guard::Yielding => format!(
                 "the operator has chosen another member's data, or that data has all of this member's writes. This member \
                  waits for it to lead. That member and a quorum of the voters must run; if they do, its log names the \
-                 obstacle. To keep this member's data instead, {choose}"
+                 obstacle. To give up that data and any later writes in it, {choose}"
             ),
             Guard::TwoHistories(other) => format!(
                 "server.{other} has taken writes on its own, and this member has writes that it lacks. The two histories \
