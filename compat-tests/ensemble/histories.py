@@ -233,6 +233,29 @@ def two_standalone_runs_without_writes(servers: Deployment) -> None:
     servers.serve(1)
 
 
+def copy_of_a_standalone_run(servers: Deployment, goes_on: int, is_live: bool = False) -> None:
+    """Member 2 gets a copy of member 1's standalone writes. One of the two takes more, and all members must serve them."""
+    servers.deploy()
+    servers.stop()
+    servers.configure([1])
+    servers.serve(1)
+    servers.add()
+    if not is_live:
+        servers.stop()
+
+    servers.delete([2], "*")
+    servers.save(1)
+    servers.put_back([2])
+    if not is_live:
+        servers.configure([goes_on])
+        servers.serve(goes_on)
+    servers.add()
+
+    servers.stop()
+    servers.configure(THREE)
+    servers.serve(*THREE)
+
+
 def set_aside_writes_are_visible(servers: Deployment) -> None:
     def run(*arguments: object) -> str:
         words = [*programs.tool(), *map(str, arguments)]
@@ -314,6 +337,9 @@ PROCEDURES: dict[str, Procedure] = {
     "restore-after-a-clock-error": restore_after_a_clock_error,
     "restart-during-a-dispute": restart_during_a_dispute,
     "two-standalone-runs-without-writes": two_standalone_runs_without_writes,
+    "standalone-run-goes-on-after-a-copy": partial(copy_of_a_standalone_run, goes_on=1, is_live=True),
+    "standalone-run-restarts-after-a-copy": partial(copy_of_a_standalone_run, goes_on=1),
+    "standalone-run-goes-on-in-its-copy": partial(copy_of_a_standalone_run, goes_on=2),
     "set-aside-writes-are-visible": set_aside_writes_are_visible,
     "upgrade-during-recovery": partial(change_during_recovery, before="release", after="ox"),
 }

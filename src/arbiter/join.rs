@@ -289,7 +289,7 @@ impl Arbiter {
         }
 
         self.standalone = None;
-        self.state.standalone_after = None;
+        self.state.forget_standalone_runs();
         self.was_sole_voter = false;
         self.position.stance = Stance::Ordinary;
         self.save();
@@ -303,7 +303,7 @@ impl Arbiter {
         }
         let dispute = self.disputes.end_by_snapshot();
         self.begin_changes();
-        self.state.standalone_after = None;
+        self.state.forget_standalone_runs();
 
         // A snapshot does not record which epochs led to it, so a crash right after its installation would lose them.
         let leaders = self.sync.lineage.as_ref().map(|leaders| leaders.up_to(zxid).in_generation(0));

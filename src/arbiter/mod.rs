@@ -144,7 +144,9 @@ impl Arbiter {
         let mut state = markers.state.clone().unwrap_or_else(|| MemberState::new(0));
         let is_chosen = matches!(state.phase, Phase::Chosen { .. });
 
-        state.standalone_after.take_if(|after| last.0 <= *after && loss.is_none());
+        if loss.is_none() && state.standalone_writes_after(last).is_none() {
+            state.forget_standalone_runs();
+        }
         if is_chosen || is_from_reconfig(list) {
             state.server_lists.clear();
         }
@@ -153,10 +155,7 @@ impl Arbiter {
         state.never_seen = Vec::from_iter(newcomers.iter().copied());
 
         let standalone = state.standalone_writes_after(last).filter(|_| !mutant::is(Mutant::StandaloneRunIgnored));
-        let described = match standalone {
-            Some(after) => recorded.despite_standalone_run(after, last, data.digest()).merged(&data.lineage()),
-            None => recorded.merged(&data.lineage()),
-        };
+        let described = recorded.up_to(standalone.unwrap_or(Zxid(i64::MAX))).merged(&data.lineage());
         let disputes = Disputes::new(state.disputed.filter(|_| loss.is_none()));
         let commitment = commitment::Commitment::new(markers.committed, data, described.is_some(), standalone);
         let finding = match loss {
@@ -167,7 +166,7 @@ impl Arbiter {
 
         state.lineage = described.unwrap_or_else(|| data.lineage());
         if let Some(after) = standalone {
-            state.lineage = state.lineage.with_standalone_run(after, data.digest());
+            state.lineage = state.lineage.with_standalone_runs(after, &state.standalone_runs, data.digest());
         }
         let idle_until = Zxid(state.standalone_idle_until);
         let run =
@@ -344,7 +343,7 @@ impl Arbiter {
         self.state.current = Some(epoch);
         self.state.server_id = Some(self.settings.me);
         self.state.acknowledged = 0;
-        self.state.standalone_after = None;
+        self.state.forget_standalone_runs();
         self.save();
     }
 

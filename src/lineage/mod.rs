@@ -28,9 +28,12 @@ fn same(one: Identity, other: Identity) -> Option<bool> {
     Some(one? == other?)
 }
 
-/// Identifies a standalone run by the digest of the tree that it has left.
-fn run_identity(after: Zxid, last: Zxid, digest: u64) -> Identity {
-    tracker::hash([after.0, last.0, digest.cast_signed()])
+/// One start of a standalone server on a member's data: the last zxid at that time, and a random number. Like a
+/// leader's epoch, a run has one writer. So two copies of it are equal as far as both go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Run {
+    pub after: i64,
+    pub id: u32,
 }
 
 /// Consecutive transactions of one leader, or of one standalone run.
@@ -186,28 +189,31 @@ impl Lineage {
         self.ending_at(last)
     }
 
-    /// Gives the transactions after `after` an entry of their own, because a standalone server has reused zxids that
-    /// the ensemble may have assigned too. `digest` is that of the resulting tree.
-    pub fn with_standalone_run(mut self, after: Zxid, digest: u64) -> Lineage {
-        // A run that begins its entry is identified by its first transaction. If a snapshot hides that one, the digest
-        // identifies the rest.
-        let is_hidden = self.entries.last().is_some_and(|entry| entry.start == after && entry.id.is_none());
-        let after = if is_hidden { after.next() } else { after };
-
-        let Some(entry) = self.entries.last_mut().filter(|entry| entry.start < after && after < entry.last) else {
-            return self;
-        };
-        let run = Entry { after, start: after, id: run_identity(after, entry.last, digest), ..*entry };
-        entry.end_at(after);
-        self.push(run);
+    /// Gives the transactions after `after` entries of their own, because a standalone server has reused zxids that the
+    /// ensemble may have assigned too. The resulting tree's `digest` identifies those that `runs` does not cover.
+    pub fn with_standalone_runs(mut self, after: Zxid, runs: &[Run], digest: u64) -> Lineage {
+        self.split_at(after, tracker::hash([after.0, self.end().0, digest.cast_signed()]));
+        for run in runs {
+            self.split_at(Zxid(run.after), tracker::hash([run.after, run.id.into(), 0]));
+        }
         self
     }
 
-    /// The part of a recorded lineage that still holds after a standalone run. That includes the run itself if it was
-    /// recorded with this tree: other members may know it by that identity, whichever files a later start reads.
-    pub fn despite_standalone_run(&self, after: Zxid, last: Zxid, digest: u64) -> Lineage {
-        let is_run = |entry: &Entry| entry.last == last && entry.id == run_identity(entry.start, last, digest);
-        if self.entries.last().is_some_and(is_run) { self.clone() } else { self.up_to(after) }
+    /// Gives the rest of the last entry another identity.
+    fn split_at(&mut self, after: Zxid, id: Identity) {
+        // The first transaction of an epoch stays in its entry, which it identifies for every reader of the log.
+        let after = if after.counter() == 0 { after.next() } else { after };
+        let Some(entry) = self.entries.last_mut().filter(|entry| entry.start <= after && after < entry.last) else {
+            return;
+        };
+
+        if entry.start == after {
+            entry.id = id;
+        } else {
+            let run = Entry { after, start: after, id, ..*entry };
+            entry.end_at(after);
+            self.push(run);
+        }
     }
 
     /// Whether a standalone run has used this zxid or an earlier one of its epoch.

@@ -74,7 +74,7 @@ fn the_relation_names_the_fork() {
 #[test]
 fn a_standalone_run_continues_only_the_history_before_it() {
     let (unaware, after) = (of(&[(1, 1, 9)]), Zxid::new(1, 5));
-    let run = unaware.clone().with_standalone_run(after, 7);
+    let run = unaware.clone().with_standalone_runs(after, &[], 7);
     assert_eq!(run.relation_to(&of(&[(1, 1, 5)])), Relation::Contains);
     assert_eq!(run.relation_to(&of(&[(1, 1, 6)])), Relation::Forked(after));
     assert_eq!((unaware.relation_to(&run), run.relation_to(&unaware)), (Relation::Contains, Relation::Contains));
@@ -85,25 +85,49 @@ fn a_standalone_run_continues_only_the_history_before_it() {
 #[test]
 fn a_standalone_run_on_an_empty_tree_is_recognized_without_its_log() {
     let transactions = history(&[(0, 1, 6)]);
-    let run = observed(&transactions, 6).with_standalone_run(Zxid::ZERO, 7);
+    let run = observed(&transactions, 6).with_standalone_runs(Zxid::ZERO, &[], 7);
 
     assert_eq!(run.clone().led_to(Zxid::new(2, 9)).relation_to(&run), Relation::Contains);
     assert_eq!(run.merged(&observed(&transactions, 0)).unwrap().relation_to(&run), Relation::Contains);
     assert_ne!(of(&[(0, 2, 9)]).relation_to(&run), Relation::Contains);
 }
 
-#[test]
-fn a_recorded_standalone_run_keeps_its_identity_while_the_tree_is_the_same() {
-    let transactions = history(&[(0, 1, 6)]);
-    let recorded = observed(&transactions, 6).with_standalone_run(Zxid::ZERO, 7);
-    let descendant = recorded.clone().led_to(Zxid::new(2, 9));
-    let from_log = |digest| {
-        let kept = recorded.despite_standalone_run(Zxid::ZERO, Zxid(6), digest);
-        kept.merged(&observed(&transactions, 0)).unwrap().with_standalone_run(Zxid::ZERO, digest)
-    };
+/// Standalone runs on an empty tree, each with the counter at its start and its id, up to the counter `last`.
+fn after_runs(runs: &[(i64, u32)], last: u32, skipped: usize) -> Lineage {
+    let runs = Vec::from_iter(runs.iter().map(|&(after, id)| Run { after, id }));
+    observed(&history(&[(0, 1, last)]), skipped).with_standalone_runs(Zxid::ZERO, &runs, last.into())
+}
 
-    assert_eq!(descendant.relation_to(&from_log(7)), Relation::Contains);
-    assert_eq!(descendant.relation_to(&from_log(8)), Relation::Unknown);
+#[test]
+fn a_copy_of_a_standalone_run_is_a_prefix_whichever_files_each_server_reads() {
+    for (copy_skips, original_skips) in [(0, 0), (0, 9), (6, 0), (6, 9)] {
+        let copy = after_runs(&[(0, 11)], 6, copy_skips);
+
+        for runs in [&[(0, 11)][..], &[(0, 11), (6, 12)], &[(0, 11), (7, 12), (9, 13)]] {
+            let original = after_runs(runs, 9, original_skips);
+            assert_eq!(original.relation_to(&copy), Relation::Contains);
+            assert_eq!(copy.relation_to(&original), Relation::Behind);
+        }
+    }
+}
+
+#[test]
+fn standalone_runs_that_continue_the_same_data_fork() {
+    let histories = [&[(0, 11)][..], &[(0, 11), (6, 12)], &[(0, 11), (6, 13)]];
+
+    for (longer, shorter) in [(0, 1), (1, 0), (1, 2)] {
+        let (longer, shorter) = (after_runs(histories[longer], 9, 0), after_runs(histories[shorter], 8, 0));
+        assert_eq!(longer.relation_to(&shorter), Relation::Forked(Zxid(6)));
+        assert_ne!(shorter.relation_to(&longer), Relation::Contains);
+    }
+}
+
+#[test]
+fn transactions_before_the_oldest_recorded_run_are_not_taken_for_the_ensembles() {
+    let runs = [Run { after: Zxid::new(1, 8).0, id: 11 }];
+    let lineage = of(&[(1, 1, 9)]).with_standalone_runs(Zxid::new(1, 5), &runs, 7);
+
+    assert_eq!(lineage.relation_to(&of(&[(1, 1, 7)])), Relation::Forked(Zxid::new(1, 5)));
 }
 
 #[test]

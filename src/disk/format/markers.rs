@@ -198,7 +198,8 @@ pub fn separate_log_dir(dirs: &Dirs) -> Option<String> {
 
 fn import_forced_election(state: &mut MemberState) {
     if !matches!(state.phase, Phase::Chosen { .. } | Phase::Replacing(_)) {
-        (state.phase, state.standalone_after) = (Phase::Chosen { rolls_back: false }, None);
+        state.phase = Phase::Chosen { rolls_back: false };
+        state.forget_standalone_runs();
     }
 }
 

@@ -1,10 +1,13 @@
 //! What a member records about itself and its ensemble. `arbiter` interprets these types, and [`super::markers`] stores
 //! them. Must not depend on either.
 
-use crate::lineage::{Entry, Lineage};
+use crate::lineage::{Entry, Lineage, Run};
 use crate::wire::proto::Zxid;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
+
+/// The record keeps this many standalone runs, which leaves room in a lineage for the epochs before them.
+const RUNS_MAX: usize = 16;
 
 /// The state record. A change is durable before the member acts on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +39,9 @@ pub struct MemberState {
     /// Up to this zxid, the standalone server's clients have changed no znode. This is recorded because it cannot be
     /// derived from a snapshot.
     pub standalone_idle_until: i64,
+    /// The latest starts of a standalone server since `standalone_after`, oldest first. Java and release 1.0.0 record
+    /// none, so their transactions count as part of the run before them.
+    pub standalone_runs: Vec<Run>,
     /// The zxid after which this member's tree differed from its leader's, and the id of that leader, or -1 if it is
     /// unknown or no longer disputed. That leader's tree may have been the wrong one. So if recovery finds the mismatch
     /// again, it does not report damage, and a quorum decides which tree is right.
@@ -82,6 +88,7 @@ impl MemberState {
             acknowledged: 0,
             standalone_after: None,
             standalone_idle_until: 0,
+            standalone_runs: Vec::new(),
             disputed: None,
             server_lists: Vec::new(),
             never_seen: Vec::new(),
@@ -114,14 +121,25 @@ impl MemberState {
         }
     }
 
-    /// A standalone server starts on a member's data, which ends at `last`.
-    pub(crate) fn begin_standalone_run(&mut self, last: Zxid, last_write: Zxid, is_new_database: bool) {
+    /// A standalone server starts on a member's data, which ends at `last`. No other start may have this `id`.
+    pub(crate) fn begin_standalone_run(&mut self, id: u32, last: Zxid, last_write: Zxid, is_new_database: bool) {
         if self.standalone_after.is_none() || self.is_idle_standalone_run(last_write) {
             self.standalone_idle_until = last.0;
         }
 
         // A new database counts as a write. Otherwise the member would vote with its old epoch and an empty tree.
         self.standalone_after = Some(if is_new_database { -1 } else { self.standalone_after.unwrap_or(last.0) });
+
+        let after = last.0.max(0);
+        self.standalone_runs.retain(|run| run.after < after);
+        self.standalone_runs.push(Run { after, id });
+        self.standalone_runs.drain(..self.standalone_runs.len().saturating_sub(RUNS_MAX));
+    }
+
+    /// The data has no standalone transactions any more, or they have become part of the ensemble's history.
+    pub(crate) fn forget_standalone_runs(&mut self) {
+        self.standalone_after = None;
+        self.standalone_runs.clear();
     }
 
     /// Whether a standalone server has run on this data, and its clients have changed no znode.
@@ -225,7 +243,9 @@ impl Markers {
 
         let mut state = MemberState::chosen(accepted, wall_ms, rolls_back);
         state.is_salvaged = is_own && old.is_salvaged;
-        state.standalone_after = after.filter(|_| continued.is_some()).map(|after| after.0);
+        if let Some(after) = after.filter(|_| continued.is_some()) {
+            (state.standalone_after, state.standalone_runs) = (Some(after.0), old.standalone_runs);
+        }
         state.lineage = continued.unwrap_or_else(|| chosen.clone());
         state.set_generation(wall_ms.max(old.lineage.generation().saturating_add(1)), wall_ms);
         (state, committed)
@@ -262,6 +282,21 @@ impl Markers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_record_keeps_the_latest_standalone_runs_that_have_left_transactions() {
+        let mut state = MemberState::new(1);
+        for (id, last) in [(1, 5), (2, 9), (3, 9), (4, 12), (5, 10)] {
+            state.begin_standalone_run(id, Zxid(last), Zxid(last), false);
+        }
+        let runs = |state: &MemberState| Vec::from_iter(state.standalone_runs.iter().map(|run| run.id));
+        assert_eq!(runs(&state), [1, 3, 5]);
+
+        for id in 20..100 {
+            state.begin_standalone_run(id, Zxid(id.into()), Zxid(id.into()), false);
+        }
+        assert_eq!((state.standalone_after, runs(&state)), (Some(5), Vec::from_iter(84..100)));
+    }
 
     #[test]
     fn a_mismatch_is_damage_unless_the_last_leader_may_have_caused_it() {

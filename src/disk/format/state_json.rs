@@ -5,7 +5,7 @@
 //! release can still read the file.
 
 use super::member_state::{Committed, MemberState, Phase};
-use crate::lineage::Lineage;
+use crate::lineage::{Lineage, Run};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::ops::RangeInclusive;
@@ -61,6 +61,8 @@ struct Member {
     acknowledged: i64,
     #[serde(default)]
     standalone_idle_until: i64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    standalone_runs: Vec<Run>,
     disputed: Option<(i64, i64)>,
 }
 
@@ -92,6 +94,7 @@ fn split(state: MemberState) -> (Version1, Member) {
         is_salvaged: state.is_salvaged,
         acknowledged: state.acknowledged,
         standalone_idle_until: state.standalone_idle_until,
+        standalone_runs: state.standalone_runs,
         disputed: state.disputed,
     };
     (Version1 { accepted, server_lists, never_seen, had_data, standalone_after, is_joining }, member)
@@ -107,6 +110,7 @@ fn join(base: Version1, member: Member) -> MemberState {
         is_salvaged: member.is_salvaged,
         acknowledged: member.acknowledged,
         standalone_idle_until: member.standalone_idle_until,
+        standalone_runs: member.standalone_runs,
         disputed: member.disputed,
         ..base.into()
     }

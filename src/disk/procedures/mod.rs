@@ -62,6 +62,7 @@ pub(crate) struct Storage<D> {
     autopurge: Arc<Mutex<purge::Autopurge>>,
     record_lock: Arc<Mutex<()>>,
     now_us: Arc<dyn Fn() -> i64 + Send + Sync>,
+    run_id: u32,
 }
 
 impl<D: Disk> Storage<D> {
@@ -76,7 +77,13 @@ impl<D: Disk> Storage<D> {
             config: Arc::new(config.clone()),
             record_lock: Arc::default(),
             now_us: Arc::new(now_us),
+            run_id: 0,
         }
+    }
+
+    /// A driver that may start a standalone server on a member's data must give each start its own random id.
+    pub(crate) fn with_run_id(self, run_id: u32) -> Self {
+        Storage { run_id, ..self }
     }
 
     /// The same settings for other directories.

@@ -201,7 +201,7 @@ fn a_standalone_run_outranks_only_its_own_past_and_elects_no_other_history() {
 
 /// Server 2 has served alone after transaction 3, until this long ago.
 fn lone_writer(service_age_ms: i64) -> Summary {
-    let lineage = written(OURS, &[9]).lineage().with_standalone_run(z(3), 7);
+    let lineage = written(OURS, &[9]).lineage().with_standalone_runs(z(3), &[], 7);
     let recency = Some(Recency { service_age_ms, has_served_alone: true, ..Recency::default() });
     Summary { lineage, recency, rank: (1, z(3)), ..peer(OURS, &[9]) }
 }

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// The data directories of a configuration.
 pub(super) fn storage(config: &Config, clock: Clock) -> Storage<RealDisk> {
-    Storage::new(RealDisk, config, move || clock.now_us())
+    Storage::new(RealDisk, config, move || clock.now_us()).with_run_id(rand::random())
 }
 
 /// One batch of work for the log thread.

@@ -28,7 +28,8 @@ impl World {
     fn write_standalone(&mut self, n: usize, writes: i32) -> Result<(), Refusal> {
         let (disk, me) = (self.nodes[n].disk.clone(), n as ServerId + 1);
         let config = self.plan.standalone_config(me);
-        let storage = Storage::new(disk.clone(), &config, || 0);
+        let run_id = (self.now as u32) << 3 | n as u32;
+        let storage = Storage::new(disk.clone(), &config, || 0).with_run_id(run_id);
         storage.open(|_| Ok(()))?;
         let mut loaded = storage.load()?;
         self.check().loaded(n, &loaded);

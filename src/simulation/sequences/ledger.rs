@@ -42,7 +42,7 @@ pub struct Ledger {
     pub java: [bool; 3],
     pub has_choice: bool,
     pub has_moved_clock: bool,
-    /// The transactions of standalone servers, and whether a backup, Java or a second run has taken over some of them.
+    /// The transactions of standalone servers, and whether a backup or Java has taken over some of them.
     pub standalone: Transactions,
     pub has_unmarked_run: bool,
 

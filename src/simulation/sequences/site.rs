@@ -202,21 +202,12 @@ impl Site {
         self.hosts[n].mode = Mode::Standalone;
         self.hosts[n].leader = Some(n);
 
-        let others = HOSTS
-            .into_iter()
-            .filter(|m| *m != n)
-            .map(|m| &self.hosts[m].directory)
-            .chain(self.image.iter().map(|it| &it.1));
-        let shared = others.fold(0, |all, other| all | other.history.all);
-        let is_second_run =
-            self.hosts[n].directory.markers.state.as_ref().is_some_and(|it| it.standalone_after.is_some());
-        self.ledger.has_unmarked_run |= is_second_run && shared & self.history(n).all & self.ledger.standalone != 0;
-
+        let run_id = self.now_ms as u32;
         let Directory { history, epochs, markers, .. } = self.directory(n);
         markers.state.iter_mut().for_each(MemberState::end_choice_for_standalone);
         if epochs.current > 0 {
             let state = markers.state.get_or_insert_with(|| MemberState::new(epochs.accepted));
-            state.begin_standalone_run(history.zxid(), history.last_write(), false);
+            state.begin_standalone_run(run_id, history.zxid(), history.last_write(), false);
         }
     }
 

@@ -223,7 +223,8 @@ impl<D: Disk> Storage<D> {
             if config.is_quorum() {
                 repair = EpochRepair::plan(disk, dirs, record.markers.state.as_ref(), last);
             } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) || has_history {
-                self.member_state(record).begin_standalone_run(last, tree.last_write(), fresh != Fresh::No);
+                let is_new = fresh != Fresh::No;
+                self.member_state(record).begin_standalone_run(self.run_id, last, tree.last_write(), is_new);
             }
             if let Some(EpochRepair { epochs, is_exact }) = repair {
                 let state = self.member_state(record);
