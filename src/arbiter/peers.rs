@@ -11,6 +11,9 @@ use crate::lineage::Relation;
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 
+/// The rank in the summary of a member that gives way.
+pub(super) const GIVES_WAY: (i64, Zxid) = (-1, Zxid::ZERO);
+
 /// A voter's last summary. The times of its choice and of its last service are on this member's wall clock.
 #[derive(Clone)]
 pub(super) struct Peer {
@@ -18,6 +21,8 @@ pub(super) struct Peer {
     pub summary: Summary,
     pub chosen_ms: i64,
     pub served_ms: i64,
+    /// Its rank, or the one that it had before it gave way.
+    pub data_rank: (i64, Zxid),
     heard_ms: i64,
     pub is_present: bool,
     /// Its server list lacks this member, so its quorum may be another ensemble's.
@@ -39,7 +44,7 @@ impl Peer {
     }
 
     pub fn gives_way(&self) -> bool {
-        self.summary.rank == (-1, Zxid::ZERO)
+        self.summary.rank == GIVES_WAY
     }
 
     pub fn backs_choice(&self) -> bool {
@@ -181,6 +186,7 @@ impl Arbiter {
             id: from,
             chosen_ms: same_choice.map_or(chosen_ms, |it| it.chosen_ms.min(chosen_ms)),
             served_ms: summary.recency.map_or(0, |it| facts.wall_ms.saturating_sub(it.service_age_ms)),
+            data_rank: before.as_ref().filter(|_| summary.rank == GIVES_WAY).map_or(summary.rank, |it| it.data_rank),
             heard_ms: facts.now_ms,
             is_present: true,
             is_outsider: false,

@@ -123,9 +123,8 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
 
     // This member may lag behind the last quorum, or have lost its record of it. So rule 4 is also settled if a member
     // that is level with it or ahead has served in a quorum after the peer.
-    let is_equal = |other: &Summary| other.rank == own.rank && !own.has_served_alone && !own.forks_from(other);
-    let knows_more = |other: &Summary| other.rank > own.rank || is_equal(other);
-    let ahead = || candidates().filter(|peer| peer.has_served_in_quorum() && knows_more(&peer.summary));
+    let is_ahead = |peer: &Peer| may_win(own, peer) && peer.summary.rank > own.rank;
+    let ahead = || peers.iter().filter(|it| it.has_served_in_quorum() && (is_ahead(it) || is_level(own, it)));
     let is_unresolved =
         |peer: &Peer| has_writes_at_risk(own, peer) && ahead().all(|other| other.served_ms <= peer.served_ms);
 
@@ -144,6 +143,21 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
     let winners = candidates().filter(|it| is_unresolved(it) && contains_our_writes(it) || replaces_sessions(it));
     let winner = winners.max_by_key(|peer| (peer.summary.rank, peer.id));
     winner.map_or(Stance::Ordinary, |peer| Stance::GivesWay(Winner::Member(peer.id)))
+}
+
+/// Whether the peer has the same data. That still holds while it gives way, or else two such members could make each
+/// other give way and return in turn, without end.
+fn is_level(own: &Own, peer: &Peer) -> bool {
+    let has_given_way = peer.gives_way()
+        && peer.is_present
+        && !peer.is_outsider
+        && peer.generation() == own.lineage.generation()
+        && peer.summary.lineage.end() <= peer.data_rank.1;
+
+    (may_win(own, peer) || has_given_way)
+        && peer.data_rank == own.rank
+        && !own.has_served_alone
+        && !own.forks_from(&peer.summary)
 }
 
 /// Whether rules 4 and 5 consider this peer. A generation that this member's has replaced does not come back.

@@ -74,7 +74,7 @@ impl Arbiter {
     /// The position of this member's history, which ends at `last`, in Zab's order.
     pub(super) fn rank(&self, last: Zxid) -> (i64, Zxid) {
         if self.gives_way() {
-            return (-1, Zxid::ZERO);
+            return super::peers::GIVES_WAY;
         }
         (self.epoch_for(self.standing(), last), self.standalone.map_or(last, |run| run.after))
     }

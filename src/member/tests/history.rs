@@ -229,6 +229,20 @@ fn r4_a_lagging_member_does_not_wait_if_a_peer_has_served_since() {
 }
 
 #[test]
+fn r4_a_level_peer_that_has_served_since_still_counts_while_it_gives_way() {
+    let mut world = member(|_| {}).start();
+    let lineage = written(OURS, &[9]).lineage().with_standalone_runs(z(5), &[], 7);
+    stands(&mut world, 2, &Summary { lineage, rank: (1, z(5)), ..lone_writer(1) });
+    assert_eq!(own_vote(&world), (Zxid::ZERO, -1));
+
+    let level = Summary { recency: Some(Recency::default()), ..peer(OURS, &[5]) };
+    for rank in [level.rank, (-1, Zxid::ZERO)] {
+        stands(&mut world, 3, &Summary { rank, ..level.clone() });
+        assert_eq!(own_vote(&world), (z(5), 1), "{rank:?}");
+    }
+}
+
+#[test]
 fn r4_read_only_mode_ends_when_a_quorum_serves_another_history() {
     let mut world = member(|_| {}).with(|setup| setup.member.read_only_after_ms = Some(1_000)).start();
     world.advance(1_000);
