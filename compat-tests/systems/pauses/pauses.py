@@ -5,19 +5,18 @@ Prints a line PASS or FAIL for each check. Each system is connected to the first
 
 import asyncio
 import json
-import os
 import re
 import signal
-import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
 
 from harness import faults, programs
-from harness.aio import WAIT_S, Ensemble, until
+from harness.aio import Ensemble, until
 from harness.connection import four_letter_word
 from lib.free_ports import free_ports
 from systems.clickhouse.replica import Replica, eventually
+from systems.flow import Flow
 
 PAUSE_S, BETWEEN_S = 2, 6
 START_S = 400
@@ -28,26 +27,6 @@ SESSIONS = 6
 
 def verdict(name: str, passed: bool, text: str) -> None:
     print("PASS" if passed else "FAIL", name, " ".join(text.split()))
-
-
-class Flow:
-    """A process that works until the file `end` exists."""
-
-    def __init__(self, stack: ExitStack, end: Path, command: list[str], **environment: str) -> None:
-        self.end = end
-        self.log = end.with_suffix(".log")
-        with self.log.open("w") as log:
-            self.process = stack.enter_context(subprocess.Popen([*command, end], stdout=log, stderr=log, env=os.environ | environment))
-        stack.callback(self.process.terminate)
-        stack.callback(end.touch)
-
-    async def is_ready(self) -> bool:
-        assert self.process.poll() is None, self.log.read_text()[-2000:]
-        return self.end.with_suffix(".flows").exists() or "ready" in self.log.read_text().splitlines()
-
-    async def finish(self) -> tuple[bool, str]:
-        self.end.touch()
-        return await asyncio.to_thread(self.process.wait, WAIT_S) == 0, self.log.read_text()
 
 
 def start_clickhouse(stack: ExitStack, directory: Path, program: str, ensemble: Ensemble) -> list[Replica]:
