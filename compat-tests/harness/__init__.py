@@ -1,6 +1,7 @@
 """Starts real servers, talks to them and troubles them. Only `scenarios` needs more than the standard library.
 
 launcher: `programs`, `server` (one process), `ensemble`; `aio` for tests on asyncio
+site:     `site`, with the files of `datasets` and `datafiles`
 client:   `wire` (the protocol), `client`, `admin`, `load`; `connection` and `session` for tests on asyncio
 faults:   `faults`, `disk`, `hosts`, `network`, `sandbox`
 pytest:   `scenarios`

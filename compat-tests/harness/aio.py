@@ -12,6 +12,7 @@ from .connection import Connection, four_letter_word
 from .network import Network
 from .programs import Program, installed
 from .server import SETTINGS, Server, enlist
+from .site import EMPTY_SITE, Site
 from .wire import Op, read_mode
 
 T = TypeVar("T")
@@ -81,6 +82,7 @@ class Ensemble:
         settings: Mapping[str, object] | None = None,
         network: Network | None = None,
         slow_disks: bool = False,
+        site: Site = EMPTY_SITE,
     ) -> None:
         self.members = {n: Member(n, program, directory, network.host(n) if network else "127.0.0.1") for n, program in programs.items()}
         self.voters = [n for n in programs if n not in observers]
@@ -92,7 +94,9 @@ class Ensemble:
             lines = dict(SETTINGS)
             if len(servers) > 1:
                 lines.update(servers, peerType="observer" if n in observers else "participant")
-            member.configure({**lines, **(settings or {})})
+            member.configure({**lines, **site.settings(), **(settings or {})})
+            member.environment = {**member.environment, **site.environment()}
+            site.fill(member.data)
 
             if network:
                 member.prefix += network.prefix(n)

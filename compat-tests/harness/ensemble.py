@@ -14,6 +14,7 @@ from typing import Self
 from . import programs
 from .client import Client, mode, word
 from .server import Server
+from .site import EMPTY_SITE, Site
 from .wire import NO_NODE, Address, ZkError
 
 # Each member's program, by its name in `programs.named`.
@@ -45,9 +46,15 @@ class Ensemble:
     A change of `kinds` or `environment` applies from a member's next start. Leaving a `with` block calls `end`.
     """
 
-    def __init__(self, kinds: Kinds, hosts: Sequence[str] | Mapping[int, Sequence[str]] = ("127.0.0.1",), extra: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        kinds: Kinds,
+        hosts: Sequence[str] | Mapping[int, Sequence[str]] = ("127.0.0.1",),
+        extra: Sequence[str] = (),
+        site: Site = EMPTY_SITE,
+    ) -> None:
         self.kinds = dict(kinds)
-        self.environment: dict[str, str] = {}
+        self.environment = site.environment()
         self.folder = tempfile.mkdtemp(prefix="ensemble-")
         self.members = {n: Server(programs.named(kind), Path(self.folder, str(n))) for n, kind in kinds.items()}
         self.ports = {n: member.ports for n, member in self.members.items()}
@@ -59,11 +66,12 @@ class Ensemble:
         if max(map(len, hosts.values())) > 1:
             lines.append("multiAddress.enabled=true")
             # Java reads this key of zoo.cfg too late.
-            self.environment["SERVER_JVMFLAGS"] = "-Dzookeeper.multiAddress.enabled=true"
+            self.environment["SERVER_JVMFLAGS"] = self.environment.get("SERVER_JVMFLAGS", "") + " -Dzookeeper.multiAddress.enabled=true"
 
         for n, member in self.members.items():
             member.write_myid(n)
-            member.configure(SETTINGS, *lines, *extra)
+            member.configure({**SETTINGS, **site.settings()}, *lines, *extra)
+            site.fill(member.data)
 
     def __enter__(self) -> Self:
         return self

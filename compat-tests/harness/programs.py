@@ -9,6 +9,7 @@ from pathlib import Path
 
 COMPAT = Path(__file__).resolve().parents[1]
 ROOT = COMPAT.parent
+CACHE = Path(os.environ.get("OXKEEPER_CACHE") or ROOT / "target/compat-cache").resolve()
 
 
 @dataclass(frozen=True)

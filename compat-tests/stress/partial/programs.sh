@@ -49,6 +49,10 @@ case "$1" in
         library="$CACHE/wrong_clock-$(sha256sum <"$here/wrong_clock.c" | cut -c1-12).so"
         [ -f "$library" ] || cc -O2 -Wall -shared -fPIC -o "$library" "$here/wrong_clock.c"
         echo "env LD_PRELOAD=$library" ;;
+    cores)
+        library="$CACHE/cores-$(sha256sum <"$COMPAT/harness/cores.c" | cut -c1-12).so"
+        [ -f "$library" ] || cc -O2 -Wall -shared -fPIC -o "$library" "$COMPAT/harness/cores.c"
+        echo "$library" ;;
     etcd)
         command -v etcd && exit
         # Unpacked, because installing the package would start a service.
