@@ -1,9 +1,11 @@
 """The raw client on asyncio: one connection. It has no timers; `session` adds them."""
 
 import asyncio
+import socket
 import struct
 from abc import ABC, abstractmethod
 from collections import deque
+from collections.abc import Iterable
 from contextlib import closing
 from dataclasses import dataclass
 from time import monotonic
@@ -117,6 +119,14 @@ class Connection(asyncio.BufferedProtocol, Requests):
     def ping(self) -> None:
         self._transport.write(wire.PING)
         self.pinged_at = monotonic()
+
+    def set_receive_buffer(self, size: int) -> None:
+        self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
+
+    def freeze(self, requests: Iterable[tuple[int, bytes]]) -> None:
+        """Sends these operations and bodies, and never reads again. The socket stays open, as that of a stopped process does."""
+        self._transport.pause_reading()
+        self._transport.write(b"".join(wire.request(xid, *request) for xid, request in enumerate(requests, self._xid + 1)))
 
     def close(self, reason: str = "closed by the test") -> None:
         """Closes the socket. The session stays until it expires."""

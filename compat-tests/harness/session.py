@@ -7,7 +7,7 @@ import asyncio
 import itertools
 import math
 import random
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from time import monotonic
 
@@ -79,6 +79,12 @@ class Session(Requests):
         self._task.cancel()
         for connection in self.connections:
             connection.close()
+
+    async def freeze(self, requests: Iterable[tuple[int, bytes]]) -> None:
+        """Like `Connection.freeze`. The client no longer pings or reconnects."""
+        connection = await self.connected()
+        self._task.cancel()
+        connection.freeze(requests)
 
     async def _run(self) -> None:
         while True:

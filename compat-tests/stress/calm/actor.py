@@ -2,30 +2,36 @@
 
 import asyncio
 import itertools
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 from random import Random
 from time import monotonic
 
 from harness.aio import Ensemble
 from harness.session import LIBRARIES, Session
+from harness.site import Site
 from harness.wire import EPHEMERAL, NODE_EXISTS, ZkError
 
 from .outcome import Harm
 from .plan import Client
 
 INTERVAL_S = 0.5
+WRITER_INTERVAL_S, WRITER_TIMEOUT_S = 2.0, 30
+WRITER_LIBRARIES = ("java", "c", "kazoo", "go")
 # Shorter waits are not recorded.
 WAIT_MIN_S = 0.2
 
 
 class Actor:
-    def __init__(self, ensemble: Ensemble, client: Client, name: str = "") -> None:
+    def __init__(self, ensemble: Ensemble, client: Client, name: str = "", interval_s: float = INTERVAL_S) -> None:
         self.client = client
         self.name = name or client.name
         # The time at which each write was acknowledged, by its znode.
         self.written: dict[str, float] = {}
+        # When it crashed or froze.
+        self.died_at: float | None = None
 
+        self._interval_s = interval_s
         self._random = Random(self.name)
         self._members = {member.address: n for n, member in ensemble.members.items()}
         self._waits: list[tuple[float, float]] = []
@@ -47,14 +53,19 @@ class Actor:
         connection.ping()
 
     async def work(self) -> None:
-        await asyncio.sleep(self._random.uniform(0, INTERVAL_S))
+        await asyncio.sleep(self._random.uniform(0, self._interval_s))
         if self.client.activity == "dead":
             await self.session.get("/")
             self.session.close()
+            self.died_at = monotonic()
         elif self.client.activity != "idle":
             for count in itertools.count():
                 await self.finish(partial(self._step, count))
-                await asyncio.sleep(INTERVAL_S)
+                await asyncio.sleep(self._interval_s)
+
+    async def freeze(self, requests: Iterable[tuple[int, bytes]]) -> None:
+        await self.session.freeze(requests)
+        self.died_at = monotonic()
 
     async def _step(self, count: int) -> None:
         if self.client.activity == "read":
@@ -91,8 +102,8 @@ class Actor:
             used = next((each for each in reversed(connections) if each.opened_at <= at), first)
             return Harm(kind, self.name, round(at - began, 2), round(seconds, 2), self._members[used.address], used.state.timeout_s, detail)
 
-        if self.client.activity == "dead":
-            yield harm("dead-lock", first.closed_at, (lock_freed_at or now) - first.closed_at, "" if lock_freed_at else "still held")
+        if self.died_at:
+            yield harm("dead-lock", self.died_at, (lock_freed_at or now) - self.died_at, "" if lock_freed_at else "still held")
             return
 
         if lock_freed_at:
@@ -109,3 +120,12 @@ class Actor:
         yield from (harm("closed", each.closed_at, detail=each.closed.result()) for each in connections if each.closed.done())
         yield from (harm("failed", at, detail=error) for at, error in self._errors)
         yield from (harm("wait", at, seconds) for at, seconds in self._waits)
+
+
+def writers(ensemble: Ensemble, site: Site, interval_s: float = WRITER_INTERVAL_S) -> list[Actor]:
+    """Connects the writers of a site."""
+    return [
+        Actor(ensemble, Client(member, library, "write", WRITER_TIMEOUT_S), f"writer{n}-{library}@{member}", interval_s)
+        for member in ensemble.members
+        for n, library in zip(range(site.writers), itertools.cycle(WRITER_LIBRARIES))
+    ]

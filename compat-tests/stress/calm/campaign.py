@@ -1,6 +1,7 @@
 """Runs the same plans on Oxkeeper and on Apache ZooKeeper, and reports where Oxkeeper does more harm. Needs root.
 
 A plan fails if two of three runs on Oxkeeper show a harm that neither run on Java shows, and that is not a listed trade.
+One run is enough if it loses a write or gives a lock two owners.
 """
 
 import argparse
@@ -18,7 +19,7 @@ from pathlib import Path
 from harness import network, programs
 
 from . import judge
-from .draw import draw
+from .draw import MAIN_TROUBLES, draw
 from .outcome import Harm, Outcome
 from .plan import KINDS, Plan
 from .results import Results, TrialError
@@ -42,7 +43,7 @@ class Comparison:
     @property
     def trades(self) -> set[str]:
         first = self.ours[0]
-        return {trade.text for harm in judge.excess(first, self.java) if (trade := trade_for(self.plan, first, harm))}
+        return {trade.text for harm in judge.excess(self.plan, first, self.java) if (trade := trade_for(self.plan, first, harm))}
 
 
 async def compare(results: Results, plan: Plan) -> Comparison:
@@ -161,14 +162,14 @@ def argument_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         "scripts/campaign calm",
         description=__doc__,
-        epilog="troubles of a plan:\n" + "".join(f"  {kind:14}{text}\n" for kind, text in KINDS.items()),
+        epilog="troubles of a plan:\n" + "".join(f"  {kind:16}{text}\n" for kind, text in KINDS.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     server = next(iter(shlex.split(os.environ.get("SERVER_CMD", ""))), None)
     parser.add_argument("--oxkeeper", type=programs.executable, default=server, metavar="BINARY", help="default: that of SERVER_CMD")
     parser.add_argument("--seed", type=int, help="the seed of the first plan (default: random)")
-    parser.add_argument("--plans", type=positive, help="the number of plans (13, one for each main trouble)")
-    parser.add_argument("--plan", type=Path, action="append", default=[], metavar="FILE", help="run this plan instead; repeatable")
+    parser.add_argument("--plans", type=positive, help=f"the number of plans ({MAIN_TROUBLES}, one for each main trouble)")
+    parser.add_argument("--plan", type=Path, action="append", default=[], metavar="PATH", help="run this plan, or a directory of plans; repeatable")
     parser.add_argument("--jobs", type=positive, default=4 * (os.cpu_count() or 1), help="runs at the same time (four for each core)")
     parser.add_argument("--results", type=Path, metavar="DIRECTORY", help="reuse and add outcomes here (default: a new one in target/calm)")
     parser.add_argument("--java-only", action="store_true", help="make only Java's first run of each plan, for a later campaign")
@@ -184,7 +185,8 @@ def main() -> int:
         parser.error("--plan excludes --seed and --plans")
 
     plans: dict[str, Plan] = {}
-    for path in options.plan:
+    files = [file for path in options.plan for file in sorted(path.glob("*.toml")) or [path]]
+    for path in files:
         try:
             plan = Plan.parse(path.read_text())
         except (OSError, TypeError, ValueError) as error:
@@ -193,7 +195,7 @@ def main() -> int:
             plans[str(path)] = plan
     if not plans:
         first = random.randrange(10**9) if options.seed is None else options.seed
-        plans = {f"seed {seed}": draw(seed) for seed in range(first, first + (options.plans or 13))}
+        plans = {f"seed {seed}": draw(seed) for seed in range(first, first + (options.plans or MAIN_TROUBLES))}
 
     if options.print:
         print("\n".join(f"# {name}\n{plan}" for name, plan in plans.items()))

@@ -1,13 +1,17 @@
 """Draws a plan from a seed. Consecutive seeds take the main troubles in turn, so a short campaign has them all."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from random import Random
 
 from harness.session import LIBRARIES
+from harness.site import Site
 
 from .plan import Client, Plan, Trouble
 
 TIMEOUTS_S = [(10,), (10,), (10, 18), (10, 30), (18, 30), (6, 18), (4, 10, 30)]
+# The length of the list in `main_troubles`.
+SIMPLE_TROUBLES = 16
 
 
 def draw(seed: int) -> Plan:
@@ -19,11 +23,16 @@ def draw(seed: int) -> Plan:
     java_members = (random.choice(members),) if random.random() < 0.15 else ()
 
     choices = main_troubles(random, voters, members)
-    troubles = [choices[seed % len(choices)]]
-    if random.random() < 0.35:
-        troubles.append(side_trouble(random, troubles[0], members))
+    assert len(choices) == SIMPLE_TROUBLES
+    turn = seed % MAIN_TROUBLES
+    main = choices[turn % SIMPLE_TROUBLES]
 
-    return Plan(voters, tuple(troubles), clients(random, voters, members), observers, round_trip_ms, java_members)
+    plan = Plan(voters, (main,), clients(random, voters, members), observers, round_trip_ms, java_members, Site.draw(seed))
+    if turn >= SIMPLE_TROUBLES:
+        plan = SHAPED_TROUBLES[turn - SIMPLE_TROUBLES](random, plan, main.at_s)
+    if random.random() < 0.35:
+        plan = replace(plan, troubles=(*plan.troubles, side_trouble(random, plan.troubles[0], tuple(plan.members))))
+    return plan
 
 
 def main_troubles(random: Random, voters: int, members: tuple[int, ...]) -> list[Trouble]:
@@ -51,7 +60,37 @@ def main_troubles(random: Random, voters: int, members: tuple[int, ...]) -> list
         Trouble(random.choice(["pause", "pause", "hung-disk"]), at_s, between(12, 22), one),
         Trouble(random.choice(["kill", "stop"]), at_s, between(2, 10), random.choice([leader, one, majority])),
         Trouble(random.choice(["cut", "mute", "stall"]), at_s, between(8, 20), one),
+        Trouble("lag", at_s, between(55, 65), random.choice([leader, learner, members]), between(0.3, 1.2)),
+        Trouble("falling-behind", at_s, between(55, 65), learner, between(2, 3.5)),
+        Trouble("frozen-readers", at_s, between(15, 20), one, random.randint(100, 160)),
     ]
+
+
+def crowd(random: Random, plan: Plan, at_s: float) -> Plan:
+    trouble = Trouble("crowd", at_s, random.randint(30, 40), (plan.voters,), random.randint(15, 30) / 10)
+    return replace(plan, troubles=(trouble,), site=replace(plan.site, writers=random.choice([15, 20, 25])))
+
+
+def leader_dies_under_lag(random: Random, plan: Plan, at_s: float) -> Plan:
+    lag = Trouble("lag", at_s, random.randint(55, 65), tuple(plan.members), random.randint(45, 80) / 100)
+    kill = Trouble("kill", random.randint(8, 15), random.randint(20, 45), (plan.voters,))
+    return replace(plan, troubles=(lag, kill))
+
+
+def frozen_owner(random: Random, plan: Plan, at_s: float) -> Plan:
+    trouble = Trouble("frozen-owner", at_s, 15, (random.choice(plan.members),), random.randint(5_000, 20_000))
+    return replace(plan, troubles=(trouble,), site=replace(plan.site, subtree_rate=random.choice([50, 100, 200])))
+
+
+def standalone_disk(random: Random, plan: Plan, at_s: float) -> Plan:
+    """Standalone servers often run on small hosts."""
+    trouble = Trouble("hung-disk", at_s, random.randint(8, 16), (1,))
+    return Plan(1, (trouble,), clients(random, 1, (1,)), site=replace(plan.site, cores=random.choice([2, plan.site.cores])))
+
+
+# These need a second trouble, or a certain site or ensemble. Each replaces those parts of a plan.
+SHAPED_TROUBLES: list[Callable[[Random, Plan, float], Plan]] = [crowd, leader_dies_under_lag, frozen_owner, standalone_disk]
+MAIN_TROUBLES = SIMPLE_TROUBLES + len(SHAPED_TROUBLES)
 
 
 def side_trouble(random: Random, main: Trouble, members: tuple[int, ...]) -> Trouble:

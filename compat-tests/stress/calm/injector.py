@@ -10,8 +10,11 @@ from harness import faults
 from harness.aio import Ensemble, until
 from harness.connection import Connection
 from harness.network import Network
+from harness.session import Session
+from harness.site import RATED_PATH
+from harness.wire import Op, text
 
-from .actor import Actor
+from .actor import INTERVAL_S, WRITER_INTERVAL_S, Actor
 from .outcome import Injection
 from .plan import Client, Trouble
 
@@ -21,6 +24,16 @@ PAYLOAD_SHARE = 0.93
 BULK_BYTES = 20_000
 # One value. Encoding a child list of this size for each reader would starve a Java member of CPU time.
 LARGE_BYTES = 900_000
+CROWDED_BYTES_PER_S = 500_000
+# What a write of one of the site's writers takes on a link.
+SMALL_WRITE_BYTES = 200
+# Each frozen reader begins with a value of its own, so that a server cannot share the replies.
+UNREAD_BYTES, UNREAD_REPLIES = 500_000, 12
+BYSTANDER_BYTES, BYSTANDER_READS = 100_000, 4
+LOAD_TIMEOUT_S, FROZEN_OWNER_TIMEOUT_S = 40, 6
+FROZEN_OWNER_BUFFER_BYTES = 4 << 20
+# The troubles that have one client of their own.
+WITH_CLIENT = ("behind", "falling-behind", "backlog", "burst", "frozen-owner", "frozen-readers")
 # A load that has not finished this long after its trouble is abandoned.
 DRAIN_S = 20
 
@@ -30,22 +43,32 @@ async def sleep_until(at: float) -> None:
 
 
 class Injector:
-    def __init__(self, ensemble: Ensemble, network: Network, trouble: Trouble) -> None:
+    def __init__(self, ensemble: Ensemble, network: Network, trouble: Trouble, writers: list[Actor]) -> None:
         self.ensemble = ensemble
         self.network = network
         self.trouble = trouble
+        self.writers = writers
         self.actors: list[Actor] = []
+        # These hold no locks, and a server may close them.
+        self.frozen_readers: list[Session] = []
         self.injections: list[Injection] = []
         self.path = f"/{trouble.kind}-{trouble.at_s}"
 
     async def prepare(self, admin: Connection) -> None:
         trouble = self.trouble
-        count = {"behind": 1, "backlog": 1, "burst": 1, "slow-readers": round(trouble.amount)}.get(trouble.kind, 0)
-        if count:
-            await admin.create(self.path, bytes(LARGE_BYTES if trouble.kind == "slow-readers" else 0))
+        size = {"slow-readers": LARGE_BYTES, "frozen-readers": BYSTANDER_BYTES}.get(trouble.kind, 0)
+        await admin.create(self.path, bytes(size))
 
-        member = trouble.members[0] if trouble.members and trouble.kind != "behind" else max(self.ensemble.voters)
-        self.actors = [Actor(self.ensemble, Client(member, "java", "idle", 40), f"{self.path[1:]}-{n}") for n in range(count)]
+        member = trouble.members[0] if trouble.members and "behind" not in trouble.kind else max(self.ensemble.voters)
+        if trouble.kind == "frozen-readers":
+            for n in range(round(trouble.amount)):
+                await admin.create(f"{self.path}/{n}", bytes(UNREAD_BYTES))
+                self.frozen_readers.append(Session([self.ensemble.members[member].address], LOAD_TIMEOUT_S))
+                await self.frozen_readers[-1].connected()
+
+        count = round(trouble.amount) if trouble.kind == "slow-readers" else int(trouble.kind in WITH_CLIENT)
+        client = Client(member, "java", "idle", FROZEN_OWNER_TIMEOUT_S if trouble.kind == "frozen-owner" else LOAD_TIMEOUT_S)
+        self.actors = [Actor(self.ensemble, client, f"{self.path[1:]}-{n}") for n in range(count)]
 
     async def run(self, began: float) -> None:
         trouble = self.trouble
@@ -70,6 +93,8 @@ class Injector:
     async def _break(self, stack: AsyncExitStack, numbers: list[int]) -> None:
         network, kind, amount = self.network, self.trouble.kind, self.trouble.amount
         members = [self.ensemble.members[n] for n in numbers]
+        # A narrow link has extra room for the site's writers, so that the amount means the same at every site.
+        extra_bytes_per_s = len(self.writers) * SMALL_WRITE_BYTES / WRITER_INTERVAL_S
 
         match kind:
             case "pause":
@@ -89,12 +114,16 @@ class Injector:
                 stack.enter_context(faults.cut(network, network.links_from(numbers)))
             case "lag":
                 stack.enter_context(faults.delayed(network, network.links_of(numbers), amount))
-            case "behind":
+            case "behind" | "falling-behind":
                 for n in numbers:
-                    stack.enter_context(faults.narrowed(network, network.links_to([n]), NARROW_BYTES_PER_S))
+                    stack.enter_context(faults.narrowed(network, network.links_to([n]), NARROW_BYTES_PER_S + extra_bytes_per_s))
             case "backlog":
                 for n in self.ensemble.members:
-                    stack.enter_context(faults.narrowed(network, network.links_from([n]), NARROW_BYTES_PER_S))
+                    links = network.links_from([n])
+                    stack.enter_context(faults.narrowed(network, links, NARROW_BYTES_PER_S + len(links) * extra_bytes_per_s))
+            case "crowd":
+                for n in numbers:
+                    stack.enter_context(faults.narrowed(network, network.links_from([n]), CROWDED_BYTES_PER_S))
 
     async def _load(self, end: float) -> None:
         amount = self.trouble.amount
@@ -102,7 +131,9 @@ class Injector:
 
         match self.trouble.kind:
             case "behind":
-                await self._keep_behind(write_s, end)
+                await self._write_paced(write_s, end, head_start_s=amount)
+            case "falling-behind":
+                await self._write_paced(write_s / amount, end)
             case "backlog":
                 depth = max(1, round(amount / write_s / (len(self.ensemble.members) - 1)))
                 await asyncio.gather(*(self._write_until(end) for _ in range(depth)))
@@ -110,6 +141,14 @@ class Injector:
                 await asyncio.gather(*(self._write(100) for _ in range(round(amount))))
             case "slow-readers":
                 await asyncio.gather(*map(self._read_slowly, self.actors))
+            case "crowd":
+                size = round(amount * CROWDED_BYTES_PER_S / len(self.writers) / (len(self.ensemble.members) - 1))
+                await asyncio.gather(*(self._write_in_crowd(writer, size, end) for writer in self.writers))
+            case "frozen-owner":
+                await self._freeze_owner(self.actors[0], round(amount))
+            case "frozen-readers":
+                await self._freeze_readers()
+                await self._read_as_bystander(self.actors[0], end)
 
     async def _write(self, size: int) -> None:
         """Overload may slow its cause, so the wait of this client is no harm."""
@@ -120,13 +159,34 @@ class Injector:
         while monotonic() < end:
             await self._write(BULK_BYTES)
 
-    async def _keep_behind(self, write_s: float, end: float) -> None:
-        """Writes at the speed of the link, with a head start."""
-        due = monotonic() - self.trouble.amount
+    async def _write_in_crowd(self, actor: Actor, size: int, end: float) -> None:
+        """All writers cause the same load, so none may wait for longer than on Java."""
+        while monotonic() < end:
+            await actor.finish(lambda: actor.session.set(self.path, bytes(size)))
+
+    async def _write_paced(self, write_s: float, end: float, head_start_s: float = 0) -> None:
+        due = monotonic() - head_start_s
         async with asyncio.TaskGroup() as writes:
             while (due := due + write_s) < end:
                 await sleep_until(due)
                 writes.create_task(self._write(BULK_BYTES))
+
+    async def _freeze_owner(self, actor: Actor, reads: int) -> None:
+        # If the replies fill its buffer, the time until Java frees the lock varies from 10 s to over 35 s.
+        (await actor.session.connected()).set_receive_buffer(FROZEN_OWNER_BUFFER_BYTES)
+        await actor.freeze((Op.EXISTS, text(f"{RATED_PATH}/absent-{n:016}") + b"\0") for n in range(reads))
+
+    async def _freeze_readers(self) -> None:
+        for n, reader in enumerate(self.frozen_readers):
+            values = [(n + offset) % len(self.frozen_readers) for offset in range(UNREAD_REPLIES)]
+            await reader.freeze((Op.GET_DATA, text(f"{self.path}/{value}") + b"\0") for value in values)
+            # All at once would delay the test's timers.
+            await asyncio.sleep(0.01)
+
+    async def _read_as_bystander(self, actor: Actor, end: float) -> None:
+        while monotonic() < end:
+            await asyncio.gather(*(actor.finish(lambda: actor.session.get(self.path)) for _ in range(BYSTANDER_READS)))
+            await asyncio.sleep(INTERVAL_S)
 
     async def _read_slowly(self, actor: Actor) -> None:
         # Replies that all end at the same moment would delay the test's timers.

@@ -1,7 +1,9 @@
 """Compares the harms on both servers, client by client. What one client gains does not excuse what another loses."""
 
+import math
+from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from .outcome import Harm, Outcome
 from .plan import Plan
@@ -9,6 +11,8 @@ from .trades import trade_for
 
 # A time is worse than Java's if it exceeds this multiple of it, and the noise of its kind.
 TIME_FACTOR = 1.25
+# A number of events is worse than Java's if it exceeds this multiple of it, rounded up.
+COUNT_FACTOR = 1.25
 
 
 @dataclass(frozen=True)
@@ -29,6 +33,7 @@ SCALES = {
     "dead-lock": Scale(3, "dead clients' locks that stayed over 3 s beyond the timeout", 3),
     "closed": Scale(4, "clients that lost a connection"),
     "failed": Scale(4, "clients that got an error"),
+    "late-probe": Scale(4, "members that left ruok unanswered for over 3 s", 3),
     "wait": Scale(5, "clients that waited over 2 s", 2),
 }
 
@@ -45,40 +50,65 @@ def victims(outcome: Outcome, kind: str) -> set[str]:
     return {harm.subject for harm in outcome.harms if harm.kind == kind and counts(harm)}
 
 
-def covers(java: Harm, ours: Harm) -> bool:
-    """Whether the same subject fared at least as badly on Java. Nothing covers a lost write."""
-    if java.subject != ours.subject or ours.kind == "lost-write":
-        return False
+def covers_time(java: Harm, ours: Harm) -> bool:
+    """A greater harm covers only a wait of up to the session timeout, because a longer wait is the greater harm."""
+    scale = SCALES[ours.kind]
     if java.kind == ours.kind:
-        return length_s(ours) <= TIME_FACTOR * length_s(java) + SCALES[ours.kind].noise_s
-    return counts(java) and SCALES[java.kind].rank <= SCALES[ours.kind].rank
+        return length_s(ours) <= TIME_FACTOR * length_s(java) + scale.noise_s
+    return ours.kind == "wait" and counts(java) and ours.seconds <= ours.timeout_s + scale.noise_s
+
+
+def covered_events(java: Sequence[Harm], kind: str) -> int:
+    """How many events of this kind one subject's harms in one run cover. An expiry and the close that comes with it count once."""
+    kinds = Counter(harm.kind for harm in java if counts(harm) and SCALES[harm.kind].rank <= SCALES[kind].rank)
+    return math.ceil(COUNT_FACTOR * max(kinds.values(), default=0))
 
 
 def is_injected(harm: Harm, outcome: Outcome) -> bool:
-    """Whether a wait is only the pause of the client's own member. "The leader" is not the same member in every run."""
+    """Whether a time is only the pause of the client's own member."""
     pauses = [each for each in outcome.injections if each.kind == "pause" and harm.member in each.members]
-    paused_s = max((min(harm.at_s + harm.seconds, each.at_s + each.seconds) - max(harm.at_s, each.at_s) for each in pauses), default=0)
-    return harm.kind == "wait" and harm.seconds - paused_s < SCALES["wait"].noise_s
+    overlaps_s = [min(harm.at_s + harm.seconds, each.at_s + each.seconds) - max(harm.at_s, each.at_s) for each in pauses]
+    return harm.seconds - max([0, *overlaps_s]) < SCALES[harm.kind].noise_s
 
 
-def excess(ours: Outcome, java: Sequence[Outcome]) -> list[Harm]:
-    """Returns the harms that no run on Java has matched, worst first."""
-    theirs = [harm for outcome in java for harm in outcome.harms]
-    harms = [harm for harm in ours.harms if counts(harm) and not any(covers(other, harm) for other in theirs)]
-    harms = [harm for harm in harms if not is_injected(harm, ours)]
+def is_inexcusable(plan: Plan, harm: Harm, outcome: Outcome) -> bool:
+    """Java's harms cover a shared lock only where no running Oxkeeper member could have closed the owner's connection."""
+    if harm.kind == "shared-lock":
+        return harm.member not in plan.java_members and not is_injected(harm, outcome)
+    return harm.kind == "lost-write"
+
+
+def excess(plan: Plan, ours: Outcome, java: Sequence[Outcome]) -> list[Harm]:
+    """Returns the harms that no run on Java has matched for the same subject, worst first."""
+    harms = []
+    events: Counter[tuple[str, str]] = Counter()
+    for harm in filter(counts, ours.harms):
+        # "The leader" is not the same member in every run.
+        if harm.kind in ("wait", "late-probe") and is_injected(harm, ours):
+            continue
+
+        runs = [[other for other in outcome.harms if other.subject == harm.subject] for outcome in java]
+        if SCALES[harm.kind].noise_s:
+            is_covered = any(covers_time(other, harm) for run in runs for other in run)
+        else:
+            events[harm.subject, harm.kind] += 1
+            is_covered = any(events[harm.subject, harm.kind] <= covered_events(run, harm.kind) for run in runs)
+
+        if not is_covered or is_inexcusable(plan, harm, ours):
+            harms.append(harm)
     return sorted(harms, key=lambda harm: (SCALES[harm.kind].rank, -harm.seconds))
 
 
 def untraded(plan: Plan, ours: Outcome, java: Sequence[Outcome]) -> list[Harm]:
-    return [harm for harm in excess(ours, java) if not trade_for(plan, ours, harm)]
+    return excess(plan, replace(ours, harms=[harm for harm in ours.harms if not trade_for(plan, ours, harm)]), java)
 
 
 def repeated(plan: Plan, ours: Sequence[Outcome], java: Sequence[Outcome]) -> dict[str, list[Harm]]:
-    """Returns the untraded harms of the kinds that two runs have shown, worst first. One lost write is enough."""
+    """Returns the untraded harms of the kinds that two runs have shown, worst first. For a harm of rank 1, one run is enough."""
     runs = [untraded(plan, outcome, java) for outcome in ours]
     found = {}
-    for kind in SCALES:
+    for kind, scale in SCALES.items():
         showing = [harms for run in runs if (harms := [harm for harm in run if harm.kind == kind])]
-        if len(showing) >= (1 if kind == "lost-write" else 2):
+        if len(showing) >= (1 if scale.rank == 1 else 2):
             found[kind] = showing[0]
     return found

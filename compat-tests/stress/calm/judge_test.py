@@ -2,11 +2,12 @@
 
 import unittest
 from dataclasses import replace
+from pathlib import Path
 
-from .draw import draw
+from .draw import MAIN_TROUBLES, draw
 from .judge import repeated, untraded
-from .outcome import Harm, Injection, Outcome
-from .plan import Client, Plan, Trouble
+from .outcome import Absence, Harm, Injection, Outcome
+from .plan import KINDS, Client, Plan, Trouble
 
 PLAN = Plan(3, (Trouble("pause", 2, 2),), (Client(1, "java", "idle", 10),))
 CLOSED = Harm("closed", "a", at_s=8, member=1, timeout_s=10)
@@ -25,6 +26,61 @@ class JudgeTest(unittest.TestCase):
     def test_a_printed_plan_can_be_read_again(self) -> None:
         for seed in range(100):
             self.assertEqual(Plan.parse(str(draw(seed))), draw(seed))
+
+    def test_the_draw_has_every_trouble(self) -> None:
+        self.assertEqual({trouble.kind for seed in range(10 * MAIN_TROUBLES) for trouble in draw(seed).troubles}, KINDS.keys())
+
+    def test_the_draw_has_the_shape_of_each_stored_plan(self) -> None:
+        def has_shape(drawn: Plan, stored: Plan) -> bool:
+            has_site = all(getattr(drawn.site, name) == value for name, value in vars(stored.site).items() if value)
+            has_members = drawn.voters == stored.voters or stored.has("frozen-owner", "frozen-readers")
+            has_troubles = all(any(each.kind == one.kind and each.seconds > 0.7 * one.seconds for each in drawn.troubles) for one in stored.troubles)
+            return has_site and has_members and has_troubles and drawn.observers == stored.observers
+
+        for file in Path(__file__).with_name("plans").iterdir():
+            stored = Plan.parse(file.read_text())
+            self.assertTrue(any(has_shape(draw(seed), stored) for seed in range(30 * MAIN_TROUBLES)), file.name)
+
+    def test_one_close_does_not_cover_many(self) -> None:
+        java = outcome(CLOSED, replace(CLOSED, kind="expired"))
+        self.assertFalse(untraded(PLAN, outcome(*[CLOSED] * 2), [java]))
+        self.assertTrue(untraded(PLAN, outcome(*[CLOSED] * 3), [java, java]))
+
+    def test_a_greater_harm_covers_a_wait_only_up_to_the_timeout(self) -> None:
+        for java in (CLOSED, replace(CLOSED, kind="expired"), replace(CLOSED, kind="shared-lock", seconds=100)):
+            self.assertFalse(untraded(PLAN, outcome(replace(CLOSED, kind="wait", seconds=10)), [outcome(java)]))
+            self.assertTrue(untraded(PLAN, outcome(replace(CLOSED, kind="wait", seconds=13)), [outcome(java)]))
+
+    def test_two_owners_fail_the_first_time_whatever_java_does(self) -> None:
+        shared = outcome(replace(CLOSED, kind="shared-lock", seconds=1))
+        self.assertIn("shared-lock", repeated(PLAN, [shared], [shared]))
+        self.assertIn("shared-lock", repeated(PLAN, [outcome(), shared, outcome()], [outcome()]))
+
+    def test_java_covers_two_owners_only_on_a_paused_member_or_its_own(self) -> None:
+        shared = outcome(replace(CLOSED, kind="shared-lock", seconds=4))
+        self.assertFalse(repeated(replace(PLAN, java_members=(1,)), [shared], [shared]))
+
+        paused = replace(shared, injections=[Injection("pause", [1], 3, 2, 10)])
+        self.assertFalse(repeated(PLAN, [paused], [shared]))
+        self.assertTrue(repeated(PLAN, [paused], [outcome()]))
+        self.assertTrue(repeated(PLAN, [replace(shared, injections=[Injection("pause", [1], 3, 2, 9)])], [shared]))
+
+    def test_only_a_pause_excuses_a_late_probe(self) -> None:
+        probe = Harm("late-probe", "ruok@1", at_s=3, seconds=11, member=1)
+        self.assertTrue(is_traded(probe, "pause", [1], 12))
+        self.assertFalse(is_traded(probe, "hung-disk", [1], 12))
+
+    def test_a_lease_excuses_no_wait_of_a_minute(self) -> None:
+        wait = replace(CLOSED, kind="wait", seconds=50)
+        self.assertFalse(is_traded(wait, "falling-behind", [1], 60, amount=3.2))
+        self.assertFalse(is_traded(wait, "lag", [1, 2, 3], 60, amount=0.6))
+
+    def test_a_slow_rejoin_must_end_and_follow_an_early_election(self) -> None:
+        lag = Injection("lag", [3], 3, 2, 60, 1.1)
+        slow = Outcome([Harm("closed", "a", at_s=15, member=3, timeout_s=30)], [lag], elections=1, absences=[Absence(3, 3, 15)])
+        self.assertFalse(untraded(PLAN, slow, [outcome()]))
+        self.assertTrue(untraded(PLAN, replace(slow, absences=[Absence(3, 3, 59)]), [outcome()]))
+        self.assertTrue(untraded(PLAN, replace(slow, injections=[lag, Injection("kill", [3], 3, 8, 2)]), [outcome()]))
 
     def test_only_an_equal_or_worse_harm_of_the_same_client_covers(self) -> None:
         for java in (CLOSED, replace(CLOSED, kind="expired")):

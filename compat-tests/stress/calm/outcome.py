@@ -1,7 +1,7 @@
 """What one run of a plan has shown. Times are seconds since the plan began."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 # The subject of a harm that concerns no single client.
 ENSEMBLE = "ensemble"
@@ -39,6 +39,15 @@ class Injection:
 
 
 @dataclass(frozen=True)
+class Absence:
+    """A time in which a member answered no read of a client with a long session."""
+
+    member: int
+    at_s: float
+    seconds: float
+
+
+@dataclass(frozen=True)
 class Outcome:
     harms: list[Harm]
     injections: list[Injection]
@@ -48,10 +57,12 @@ class Outcome:
     # The longest delay of the test's own timers.
     late_s: float = 0
     cpu_s: float = 0
+    absences: list[Absence] = field(default_factory=list)
 
     @staticmethod
     def parse(text: str) -> "Outcome":
         table = json.loads(text)
         table["harms"] = [Harm(**row) for row in table["harms"]]
         table["injections"] = [Injection(**row) for row in table["injections"]]
+        table["absences"] = [Absence(**row) for row in table["absences"]]
         return Outcome(**table)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, fields
 from typing import Any
 
 from harness.session import LIBRARIES
+from harness.site import EMPTY_SITE, Site
 
 # Each client holds a lock. A dead one crashes when the plan begins.
 ACTIVITIES = ("write", "read", "idle", "dead")
@@ -23,6 +24,10 @@ KINDS = {
     "backlog": "each member sends 1 Mbit/s, and a client of the first queues AMOUNT seconds of writes",
     "burst": "a client of the first member sends AMOUNT small writes at once",
     "slow-readers": "AMOUNT clients of the first member each read a reply of 900 KB in the given time",
+    "crowd": "the members send 4 Mbit/s, and the site's writers keep AMOUNT seconds of writes outstanding, one each",
+    "falling-behind": "the members receive 1 Mbit/s, and the ensemble takes AMOUNT times as much in writes",
+    "frozen-owner": "a client of the first member, with a 6 s session, sends AMOUNT reads under the site's rates and freezes",
+    "frozen-readers": "AMOUNT clients of the first member ask for 6 MB each and freeze, while another reads values of 100 KB",
 }
 
 
@@ -74,7 +79,7 @@ class Trouble:
 
 @dataclass(frozen=True)
 class Plan:
-    """Members are numbered from 1, voters first. The last voter leads at the beginning."""
+    """Members are numbered from 1, voters first. The last voter leads at the beginning. A single member is standalone."""
 
     voters: int
     troubles: tuple[Trouble, ...]
@@ -83,10 +88,14 @@ class Plan:
     round_trip_ms: int = 0
     # These run Java also in Oxkeeper's ensemble.
     java_members: tuple[int, ...] = ()
+    site: Site = EMPTY_SITE
 
     def __post_init__(self) -> None:
         named = {*self.java_members, *(client.member for client in self.clients), *(n for each in self.troubles for n in each.members)}
-        require(self.voters >= 2 and self.troubles and self.clients, "a plan needs two voters, a trouble and a client")
+        require(self.voters >= 1 and self.troubles and self.clients, "a plan needs a voter, a trouble and a client")
+        require(self.voters > 1 or not self.observers, "an observer needs two voters")
+        require(self.voters > 1 or not self.has("backlog", "crowd"), "a standalone server has no link to fill")
+        require(self.site.writers or not self.has("crowd"), "a crowd needs a site with writers")
         require(self.observers >= 0 and self.round_trip_ms >= 0, "observers and round_trip_ms must not be negative")
         require(named <= set(self.members), f"the members are 1 to {len(self.members)}")
         require(len(set(self.clients)) == len(self.clients), "two clients are the same")
@@ -94,6 +103,9 @@ class Plan:
     @property
     def members(self) -> range:
         return range(1, self.voters + self.observers + 1)
+
+    def has(self, *kinds: str) -> bool:
+        return any(trouble.kind in kinds for trouble in self.troubles)
 
     def __str__(self) -> str:
         return "\n".join(assignments(self)) + "\n"
@@ -107,10 +119,11 @@ class Plan:
         table = frozen(tomllib.loads(text))
         table["troubles"] = tuple(Trouble(**frozen(row)) for row in table.get("troubles", ()))
         table["clients"] = tuple(Client(**row) for row in table.get("clients", ()))
+        table["site"] = Site(**table.get("site", {}))
         return Plan(**table)
 
 
-def assignments(record: Plan | Client | Trouble) -> list[str]:
+def assignments(record: Plan | Client | Trouble | Site) -> list[str]:
     """Returns the fields that differ from their defaults, in TOML."""
     lines = []
     for field in fields(record):
@@ -118,6 +131,8 @@ def assignments(record: Plan | Client | Trouble) -> list[str]:
         if field.name in ("troubles", "clients"):
             rows = "".join(f"  {{ {', '.join(assignments(row))} }},\n" for row in value)
             lines.append(f"{field.name} = [\n{rows}]")
+        elif isinstance(value, Site):
+            lines.append(f"site = {{ {', '.join(assignments(value))} }}")
         elif value != field.default:
             lines.append(f"{field.name} = {json.dumps(value)}")
     return lines

@@ -19,9 +19,10 @@ from .trial import JVM_FLAGS
 ATTEMPTS = 4
 # After a void run, its job rests for this long and then ever longer, which takes load off the machine.
 REST_S = 20
-TRIAL_LIMIT_S = 400
+TRIAL_LIMIT_S = 600
 # JVMs that start together would starve the trials that are under way.
 JVM_START_S = 0.8
+JVM_ZNODES_PER_S = 150_000
 
 
 class TrialError(Exception):
@@ -80,10 +81,11 @@ class Results:
         if stored.exists():
             return Outcome.parse(stored.read_text())
 
+        start_s = JVM_START_S + jvms * (JVM_START_S + plan.site.znodes / JVM_ZNODES_PER_S)
         for attempt in range(ATTEMPTS):
             await asyncio.sleep(attempt * REST_S)
             await self._starting.acquire()
-            asyncio.get_running_loop().call_later(JVM_START_S * (1 + jvms), self._starting.release)
+            asyncio.get_running_loop().call_later(start_s, self._starting.release)
             if directory.exists():
                 directory.replace(tempfile.mkdtemp(prefix=f"void-{name}-", dir=directory.parent))
             directory.mkdir()

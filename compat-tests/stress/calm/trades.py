@@ -17,6 +17,7 @@ ELECTION_S = 1.5
 REJOIN_STEPS = 8
 # The delay of a client's next attempt to connect.
 RECONNECT_S = 3
+CATCH_UP_S = 3
 # Both servers expire sessions at the next tick.
 TICK_S = 2
 # The rivals look at the locks only from time to time.
@@ -32,6 +33,8 @@ def unconfirmed_s(plan: Plan, injection: Injection, member: int) -> float:
 
     if injection.kind == "behind":
         return injection.amount if hits_member else 0
+    if injection.kind == "falling-behind":
+        return injection.seconds * max(0, 1 - 1 / injection.amount) if hits_member else 0
     if injection.kind == "lag":
         # One round trip to the leader, and one from the leader to its quorum.
         round_trips = (member != injection.leader and (hits_member or hits_leader)) + (hits_leader or hits_quorum)
@@ -65,6 +68,10 @@ def lapses(plan: Plan, outcome: Outcome, harm: Harm, share: float) -> Iterator[t
     for each in outcome.injections:
         if age_s := unconfirmed_s(plan, each, harm.member):
             seconds = age_s + (each.seconds if each.kind in ("behind", "lag") else 0)
+            if each.kind == "falling-behind":
+                # The age grows evenly, and the member catches up when its link is wide again.
+                seconds = each.seconds + CATCH_UP_S
+                age_s *= min(1, max(0, harm.at_s + harm.seconds - each.at_s) / each.seconds)
             periods.append((each.at_s, each.at_s + seconds + usual_s, age_s))
 
     for begin_s, end_s, _ in periods:
@@ -76,12 +83,23 @@ def lapses(plan: Plan, outcome: Outcome, harm: Harm, share: float) -> Iterator[t
 def lease_closes(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     """A connection also ends when its replies have been withheld for a third of the timeout, which a ping may wait."""
     # Express heartbeats pass the transactions that queue for a member that is behind.
-    delayed = replace(outcome, injections=[each for each in outcome.injections if each.kind != "behind"])
+    delayed = replace(outcome, injections=[each for each in outcome.injections if "behind" not in each.kind])
     starved = [(begin + harm.timeout_s * LEASE_CLOSE_SHARE, end) for begin, end in lapses(plan, delayed, harm, LEASE_WAIT_SHARE)]
     return any(begin <= harm.at_s <= end for begin, end in [*starved, *lapses(plan, outcome, harm, LEASE_CLOSE_SHARE)])
 
 
+def lease_wait_max_s(plan: Plan, outcome: Outcome, harm: Harm) -> float:
+    """However long a trouble lasts, a lease ends within the timeout. A new one takes two confirmations, on the best known member."""
+    is_pinned = any(client.pinned and client.name == harm.subject for client in plan.clients)
+    known = [harm.member] if is_pinned else plan.members
+    age_s = min(sum(unconfirmed_s(plan, each, member) for each in outcome.injections) for member in known)
+    return harm.timeout_s + RECONNECT_S + 2 * age_s
+
+
 def lease_delays(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    if harm.seconds > lease_wait_max_s(plan, outcome, harm):
+        return False
+
     periods = lapses(plan, outcome, harm, LEASE_WAIT_SHARE)
     return any(begin <= harm.at_s and harm.at_s + harm.seconds <= end + RECONNECT_S for begin, end in periods)
 
@@ -97,8 +115,12 @@ def early_election_keeps_lock(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
 
 
 def rejoins_slowly(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
-    """Whether the harm falls into an early election, which a slow link or disk has made long for the client's member."""
-    if not outcome.elections or plan.java_members:
+    """Whether the harm falls into an early election, which a slow link or disk has made long for the client's member.
+
+    The member must have served again in the time that this explains. The election after a leader's exit is not early.
+    """
+    exits_s = [each.at_s for each in outcome.injections if each.kind in ("kill", "stop") and each.leader in each.members]
+    if not outcome.elections or plan.java_members or any(at_s <= harm.at_s + harm.seconds for at_s in exits_s):
         return False
 
     for silence in outcome.injections:
@@ -113,7 +135,9 @@ def rejoins_slowly(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
             if overlaps and each.kind in ("lag", "slow-disk") and harm.member in each.members:
                 rejoin_s += REJOIN_STEPS * 2 * each.amount
 
-        if rejoin_s >= 1 and silence.at_s <= harm.at_s + harm.seconds <= begin_s + rejoin_s + RECONNECT_S:
+        end_s = begin_s + rejoin_s + RECONNECT_S
+        stays_away = any(each.member == harm.member and each.at_s < end_s < each.at_s + each.seconds for each in outcome.absences)
+        if rejoin_s >= 1 and not stays_away and silence.at_s <= harm.at_s + harm.seconds <= end_s:
             return True
     return False
 

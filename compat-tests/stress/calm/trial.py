@@ -14,26 +14,28 @@ from time import monotonic
 
 from harness import faults, programs, sandbox
 from harness.aio import SYNC_LIMIT_S, Ensemble
-from harness.connection import Connection
+from harness.connection import Connection, four_letter_word
 from harness.network import Network
 from harness.session import Library, Session
 from harness.wire import Op, ZkError
 
-from .actor import INTERVAL_S, Actor
+from .actor import INTERVAL_S, Actor, writers
 from .injector import Injector
-from .outcome import ENSEMBLE, Harm, Outcome
+from .outcome import ENSEMBLE, Absence, Harm, Outcome
 from .plan import Plan
 
 # The clients go on for this long after the last trouble.
 AFTERMATH_S = 6
 # Then all members and clients must work again within this time.
 RECOVERY_S = 45
-PREPARATION_S = 60
+PREPARATION_S = 120
+PROBE_INTERVAL_S = 2
+# Shorter absences and waits of a probe are not recorded.
+SILENCE_MIN_S = 1
 # If the test's own timers are later than this, once or on average, the machine adds trouble of its own. The run is then void.
 LATE_MAX_S, MEAN_LATE_MAX_S = 0.5, 0.05
 # The JVMs take most of a campaign's CPU time. Their log alone would be a fifth of each start.
 JVM_FLAGS = (
-    "-Xmx512m",
     "-Xmn48m",
     "-XX:CompileThresholdScaling=5",
     "-XX:+UnlockDiagnosticVMOptions",
@@ -52,11 +54,14 @@ class Trial:
         self.plan = plan
         self.ensemble = ensemble
         self.network = network
-        self.injectors = [Injector(ensemble, network, trouble) for trouble in plan.troubles]
-        self.actors: list[Actor] = []
+        self.writers = writers(ensemble, plan.site)
+        self.injectors = [Injector(ensemble, network, trouble, self.writers) for trouble in plan.troubles]
+        self.actors = list(self.writers)
         # One on each member looks at the locks.
         self.rivals = {n: Session([member.address], 40, RIVAL) for n, member in ensemble.members.items()}
         self.freed_at: dict[str, float] = {}
+        self.absences: list[Absence] = []
+        self.late_probes: list[Harm] = []
         self.began = 0.0
         self.late_s = 0.0
 
@@ -69,7 +74,8 @@ class Trial:
 
         with faults.delayed(self.network, self.network.links, self.plan.round_trip_ms / 2000):
             async with asyncio.TaskGroup() as group:
-                jobs = [self._watch_clock(), *map(self._watch_locks, self.rivals.values()), *(actor.work() for actor in self.actors)]
+                jobs = [self._watch_clock(), *map(self._watch_locks, self.rivals), *map(self._probe, self.rivals)]
+                jobs += [actor.work() for actor in self.actors]
                 tasks = [group.create_task(job) for job in jobs]
 
                 await asyncio.gather(*(injector.run(self.began) for injector in self.injectors))
@@ -80,13 +86,13 @@ class Trial:
                 for task in tasks:
                     task.cancel()
 
-        harms += self._outage()
+        harms += [*self._outage(), *self.late_probes]
         for actor in self.actors:
             harms += actor.harms(self.began, self.freed_at.get(actor.name))
 
         injections = [injection for injector in self.injectors for injection in injector.injections]
         writes = sum(len(actor.written) for actor in self.actors)
-        return Outcome(harms, injections, self._epoch() - epoch, len(self.actors), writes, self.late_s)
+        return Outcome(harms, injections, self._epoch() - epoch, len(self.actors), writes, self.late_s, absences=self.absences)
 
     async def _prepare(self) -> None:
         with closing(await Connection.open(self.ensemble.members[self.plan.voters].address)) as admin:
@@ -112,8 +118,7 @@ class Trial:
 
     async def _watch_clock(self) -> None:
         # Slow readers keep this process busy, which says less about the machine.
-        has_readers = any(trouble.kind == "slow-readers" for trouble in self.plan.troubles)
-        mean_max_s = MEAN_LATE_MAX_S * (2 if has_readers else 1)
+        mean_max_s = MEAN_LATE_MAX_S * (2 if self.plan.has("slow-readers") else 1)
 
         recent = deque([0.0] * 40, maxlen=40)
         while True:
@@ -126,21 +131,45 @@ class Trial:
             if self.late_s > LATE_MAX_S or mean_s > mean_max_s:
                 raise OverloadError(f"the machine delays the test by up to {self.late_s:.2f} s, {mean_s:.2f} s on average; use fewer --jobs")
 
-    async def _watch_locks(self, rival: Session) -> None:
+    async def _watch_locks(self, member: int) -> None:
         names = {actor.name for actor in self.actors}
         while True:
-            with suppress(ConnectionError, ZkError):
-                for name in names.difference(await rival.children("/locks")):
-                    self.freed_at.setdefault(name, monotonic())
+            for name in names.difference(await self._list_locks(member)):
+                self.freed_at.setdefault(name, monotonic())
             await asyncio.sleep(INTERVAL_S)
+
+    async def _list_locks(self, member: int) -> list[str]:
+        at = monotonic()
+        try:
+            while True:
+                with suppress(ConnectionError, ZkError):
+                    return await self.rivals[member].children("/locks")
+                await asyncio.sleep(INTERVAL_S)
+        finally:
+            if (seconds := monotonic() - at) > SILENCE_MIN_S:
+                self.absences.append(Absence(member, at - self.began, seconds))
+
+    async def _probe(self, member: int) -> None:
+        """Sends `ruok`, as the liveness probes of many charts do."""
+        while True:
+            at = monotonic()
+            try:
+                while await four_letter_word(self.ensemble.members[member].address, "ruok", RECOVERY_S) != "imok":
+                    await asyncio.sleep(INTERVAL_S)
+            finally:
+                if (seconds := monotonic() - at) > SILENCE_MIN_S:
+                    self.late_probes.append(Harm("late-probe", f"ruok@{member}", at - self.began, seconds, member))
+            await asyncio.sleep(PROBE_INTERVAL_S)
 
     async def _await_dead_locks(self) -> None:
         """Waits for longer than any trade allows."""
-        last_s = max(trouble.end_s for trouble in self.plan.troubles)
-        for client in self.plan.clients:
-            deadline = self.began + max(3 * client.timeout_s, last_s + SYNC_LIMIT_S + client.timeout_s) + AFTERMATH_S
-            while client.activity == "dead" and client.name not in self.freed_at and monotonic() < deadline:
-                await asyncio.sleep(INTERVAL_S)
+        last = self.began + max(trouble.end_s for trouble in self.plan.troubles)
+        for actor in self.actors:
+            if actor.died_at:
+                timeout_s = actor.client.timeout_s
+                deadline = max(actor.died_at + 3 * timeout_s, last + SYNC_LIMIT_S + timeout_s) + AFTERMATH_S
+                while actor.name not in self.freed_at and monotonic() < deadline:
+                    await asyncio.sleep(INTERVAL_S)
 
     async def _check_recovery(self) -> list[Harm]:
         """Every client must be served again, and every member must have every acknowledged write."""
@@ -159,7 +188,7 @@ class Trial:
 
         checks = {asyncio.create_task(check(n)): f"member {n}" for n in self.rivals}
         for actor in self.actors:
-            if actor.client.activity != "dead":
+            if not actor.died_at:
                 checks[asyncio.create_task(actor.finish(actor.session.sync))] = actor.name
 
         done, stuck = await asyncio.wait(checks, timeout=RECOVERY_S)
@@ -181,7 +210,9 @@ async def run(plan: Plan, directory: Path, class_archive: str, oxkeeper: str = "
     def program(n: int) -> programs.Program:
         if oxkeeper and n not in plan.java_members:
             return programs.oxkeeper(oxkeeper)
-        return programs.java(*JVM_FLAGS, f"-XX:SharedArchiveFile={class_archive}")
+        # A heap that grows with a large tree would spend the start on full collections.
+        heap = (f"-Xms{plan.site.heap_mb}m", f"-Xmx{plan.site.heap_mb}m")
+        return programs.java(*JVM_FLAGS, *heap, f"-XX:SharedArchiveFile={class_archive}")
 
     # Only the plan may slow a disk, and not the runs beside this one.
     sandbox.mount_memory(directory / "data")
@@ -194,6 +225,7 @@ async def run(plan: Plan, directory: Path, class_archive: str, oxkeeper: str = "
         settings={"preAllocSize": 1024},
         network=network,
         slow_disks=any("disk" in trouble.kind for trouble in plan.troubles),
+        site=plan.site,
     ) as ensemble:
         outcome = await Trial(plan, ensemble, network).run()
     return replace(outcome, cpu_s=sum(os.times()[:4]))
