@@ -16,6 +16,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[2]))
 from harness import client as zk
 from harness import server as launcher
+from harness.ensemble import IDLE_MS
 from harness.programs import Program
 from lib.free_ports import free_ports
 
@@ -92,7 +93,7 @@ class Server(launcher.Server):
         self.data = home
         self.admin_port, self.metrics_port = free_ports(2)
         self.settings = {
-            **launcher.SETTINGS, "preAllocSize": 64, "maxClientCnxns": None,
+            **launcher.SETTINGS, "preAllocSize": 64, "maxClientCnxns": None, "maxSessionTimeout": IDLE_MS,
             "admin.enableServer": None, "admin.serverAddress": self.host, "admin.serverPort": self.admin_port,
             "metricsProvider.className": PROMETHEUS, "metricsProvider.httpHost": self.host, "metricsProvider.httpPort": self.metrics_port,
         }
@@ -163,7 +164,7 @@ def tool_names(program: str, data: Path, backup: Path) -> set[str]:
 
 def use(server: Server) -> socket.socket:
     """Leaves a session with a node, an ephemeral node and a watch, so that no listing is empty."""
-    client = zk.Client(server.port, timeout_ms=40000, wait=30)
+    client = zk.Client(server.port, timeout_ms=IDLE_MS, wait=30)
     client.create("/node", b"data")
     client.create("/node/ephemeral", flags=1)
     client.call(4, zk.text("/node") + b"\1")
