@@ -22,13 +22,36 @@ linters() {
     echo "$venv/bin"
 }
 
+# debian_pip DIRECTORY: pip as a script for python3, unpacked from Debian's package. With package lists of its own, apt needs no root.
+debian_pip() (
+    mkdir -p "$1/lists/partial" && cd "$1" || exit 1
+    local apt=(apt-get -qq -o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD")
+    { "${apt[@]}" update; "${apt[@]}" download python3-pip-whl && dpkg-deb --extract python3-pip-whl_*.deb .; } >&2 || exit 1
+    printf '%s/pip\n' "$PWD"/usr/share/python-wheels/pip-*.whl
+)
+
+# python_environment DIRECTORY PACKAGE...: creates a virtual environment, also with Debian's python3, which lacks ensurepip.
+python_environment() {
+    local venv="$1" pip
+    if python3 -c 'import ensurepip' 2>/dev/null; then
+        python3 -m venv --clear "$venv" || return 1
+        pip="$venv/bin/pip"
+    else
+        python3 -m venv --clear --without-pip "$venv" || return 1
+        pip="$(debian_pip "$venv/apt")" || { echo "python3 lacks ensurepip, and apt cannot fetch pip: install python3-venv" >&2; return 1; }
+    fi
+    "$venv/bin/python" "$pip" install -q --no-compile "${@:2}" && rm -rf "$venv/apt"
+}
+
 # pytest_program: runs the scenarios in compat-tests.
 pytest_program() {
-    local venv="$TOOLS/pytest-1"
-    if [ ! -e "$venv/.done" ]; then
-        { python3 -m venv "$venv" && "$venv/bin/pip" install -q --no-compile pytest==9.2.0 pytest-timeout==2.4.0 pytest-xdist==3.9.0; } >&2 || return 1
-        touch "$venv/.done"
-    fi
+    local venv="$TOOLS/pytest-2"
+    mkdir -p "$TOOLS"
+    (
+        flock 9
+        [ ! -e "$venv/.done" ] || exit 0
+        python_environment "$venv" pytest==9.2.0 pytest-timeout==2.4.0 pytest-xdist==3.9.0 kazoo==2.10.0 && touch "$venv/.done"
+    ) 9>"$venv.lock" >&2 || return 1
     echo "$venv/bin/pytest"
 }
 
