@@ -11,8 +11,14 @@ from unittest import mock
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parents[1] / "scripts/testing"))
-from job import Job, is_alive
-from plan import ALONE, FAST, SLOW, Step, next_step, with_preparation
+from job import Job, count_tests, is_alive, skips
+from plan import ALL, ALONE, SLOW, Step, next_step, with_preparation
+from run import parse_arguments
+
+
+def chosen(*arguments: str) -> list[str]:
+    with mock.patch("sys.argv", ["test", *arguments]):
+        return parse_arguments().steps
 
 
 def run(script, stop_after_output=False):
@@ -37,6 +43,19 @@ class Runner(unittest.TestCase):
             self.assertIsNone(other.poll())
         self.assertFalse(is_alive(int(output.split()[0])))
 
+    def test_a_rust_test_that_prints_a_reason_counts_as_skipped(self) -> None:
+        output = "---- disk::full stdout ----\nskipped: needs root\n\ntest result: ok. 5 passed; 0 failed; 1 ignored; 0 measured"
+        self.assertEqual(count_tests(output, 0), (4, 0, 2))
+        self.assertEqual(skips(output), ["SKIP disk::full needs root"])
+
+    def test_arguments_choose_the_steps(self) -> None:
+        self.assertEqual(chosen(), ["rust", "smoke", "interface"])
+        self.assertEqual(chosen("live", "--verbose", "fmt"), ["live", "fmt"])
+        self.assertEqual(chosen("--rest", "semver"), ["semver", *chosen("--rest")])
+
+    def test_ci_runs_each_step_once_except_the_slow_ones(self) -> None:
+        self.assertCountEqual(chosen() + chosen("--rest"), set(chosen("--full")) - {step.name for step in SLOW})
+
     def test_the_exit_status_counts(self):
         self.assertEqual(run("true")[0], (1, 0, 0))
         self.assertEqual(run("kill -9 $$")[0], (0, 1, 0))
@@ -50,7 +69,7 @@ class Runner(unittest.TestCase):
 
     def test_every_step_runs_within_the_limits(self):
         for cores in (0, 1, 2, 64):
-            waiting, running, passed = with_preparation([step.name for step in FAST + SLOW]), [], set()
+            waiting, running, passed = with_preparation([step.name for step in ALL]), [], set()
             while waiting:
                 while step := next_step(waiting, running, passed, cores):
                     self.assertLessEqual(set(step.after), passed)

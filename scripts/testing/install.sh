@@ -11,11 +11,14 @@ has() {
 
 # packages NAME...: installs Debian packages.
 packages() {
-    has apt-get || { echo "please install: $*" | tee "$LOGS/apt.log" >&2; return 1; }
     local sudo=()
     # A step has no terminal to ask for a password.
     [ "$(id -u)" = 0 ] || sudo=(sudo -n)
-    "${sudo[@]}" true || { echo "run 'sudo -v' first, or install: $*" | tee "$LOGS/apt.log" >&2; return 1; }
+    if ! has apt-get || ! "${sudo[@]}" true 2>/dev/null; then
+        echo "system packages are missing; on Debian and Ubuntu, run as root: apt-get install $*" | tee "$LOGS/apt.log" >&2
+        return 1
+    fi
+
     echo "installing $*"
     [ -n "${APT_UPDATED:-}" ] || "${sudo[@]}" apt-get update -q >/dev/null || return 1
     APT_UPDATED=1
@@ -25,11 +28,13 @@ packages() {
 }
 
 need_rust() {
-    { has cc make && perl -MFindBin -MIPC::Cmd -e 1 2>/dev/null; } || packages build-essential perl || return 1
+    has cc make || packages build-essential || return 1
     pkg-config --exists openssl 2>/dev/null || packages pkg-config libssl-dev || return 1
     has cargo || { packages rustup && rustup default stable; } || { echo "Rust is missing: install it with rustup" >&2; return 1; }
-    { cargo fmt --version && cargo clippy --version; } >/dev/null 2>&1 || rustup component add rustfmt clippy
 }
+need_rust_linters() { { cargo fmt --version && cargo clippy --version; } >/dev/null 2>&1 || rustup component add rustfmt clippy; }
+# The feature vendored-openssl needs these modules.
+need_perl() { perl -MFindBin -MIPC::Cmd -e 1 2>/dev/null || packages perl; }
 need_venv() { python3 -c 'import venv, ensurepip' 2>/dev/null || packages python3-venv; }
 need_openssl() { has openssl || packages openssl; }
 need_ip() { has ip || packages iproute2; }
@@ -63,8 +68,9 @@ need_image_base() {
 install_required() {
     has ps || packages procps || return 1
     case "$1" in
-        lint | ensemble* | kerberos | hostile | operations* | migration | kafka-ensemble | clients | hbase-kerberos | runbooks | live | \
-            chdb | interruptions | partial-failures | upgrade | saturation) need_venv && pytest_program >/dev/null || return 1 ;;
+        smoke) pytest_program >/dev/null || return 1 ;;
+        lint | ensemble* | kerberos | hostile | operations* | migration | kafka-ensemble | clients | hbase-kerberos | runbooks | live* | \
+            chdb | interruptions | partial-failures | upgrade | saturation | large-site) need_venv && pytest_program >/dev/null || return 1 ;;
     esac
     case "$1" in
         lint | workflow) need_venv && { has git || packages git; } && linters >/dev/null ;;
@@ -75,15 +81,15 @@ install_required() {
         metrics) need_java zookeeper-prometheus ;;
         curator) need_java curator ;;
         pauses) need_java curator kafka ;;
-        live) need_java curator && need_openssl ;;
+        live*) need_java curator && need_openssl ;;
         calm) need_java && need_ip && { has cc || packages build-essential; } ;;
         chdb) need_java ;;
         kazoo) need_java && need_kazoo ;;
         test-server) need_java junit && need_kazoo ;;
         migration) need_java curator && need_kazoo ;;
-        kafka-ensemble | clients) need_java curator kafka && need_kazoo ;;
+        kafka-ensemble | clients | large-site) need_java curator kafka && need_kazoo ;;
         docs | docs-secured) need_java && need_ip && need_openssl && { has curl || packages curl; } ;;
-        image | docker | package) need_venv && need_image_base ;;
+        image | docker | package) need_venv && need_openssl && need_image_base ;;
         package-lint) has lintian rpmlint rpmbuild cpio || packages lintian rpmlint rpm cpio ;;
         guest) has mmdebstrap qemu-system-x86_64 debugfs git || packages mmdebstrap qemu-system-x86 e2fsprogs git ;;
         formats)

@@ -18,6 +18,8 @@ PR_SET_CHILD_SUBREAPER = 36
 # How long a step may take to stop its servers.
 GRACE_SECONDS = 15
 SUMMARY = re.compile(r"^(?:test result: \w+\. )?(\d+) passed[,;] (\d+) failed[,;] (\d+) (?:skipped$|ignored)", re.MULTILINE)
+# A Rust test cannot be ignored once it runs. It prints "skipped: REASON" as its first line, and passes.
+RUST_SKIP = re.compile(r"^---- (\S+) stdout ----\nskipped: (.*)", re.MULTILINE)
 
 
 class Counts(NamedTuple):
@@ -33,10 +35,18 @@ def total(counts: list[Counts]) -> Counts:
     return Counts(*(sum(column) for column in zip(*counts, strict=True)))
 
 
+def skips(output: str) -> list[str]:
+    """Returns a line with the name and the reason of each skipped test."""
+    lines = re.findall(r"^SKIP.*|^test .* \.\.\. ignored.*", output, re.MULTILINE)
+    return lines + [f"SKIP {name} {reason}" for name, reason in RUST_SKIP.findall(output)]
+
+
 def count_tests(output: str, exit_code: int) -> Counts:
     """Adds up the summary lines. A step without one is one test, and a step that exits with an error has a failed test."""
     summaries = [Counts(*map(int, numbers)) for numbers in SUMMARY.findall(output)]
-    counts = total(summaries)
+    rust_skips = len(RUST_SKIP.findall(output))
+    counts = total([*summaries, Counts(passed=-rust_skips, skipped=rust_skips)])
+
     if exit_code != 0:
         return counts._replace(failed=max(counts.failed, 1))
     return counts if summaries else Counts(passed=1)

@@ -28,21 +28,30 @@ def scenario(name: str, load: float) -> Step:
 # These run when a chosen step needs them, and count as a test only if they fail.
 PREPARATION = [Step("toolchain"), Step("install", ("toolchain",), load=0.6), cargo("build", 1), cargo("build-tests", 1)]
 
-# Steps start in this order, so the long ones come first.
-FAST = [
+# Steps start in the order of these lists, so the long ones come first.
+# The steps of a run without arguments share one build, and need neither root nor Java.
+DEFAULT = [
+    Step("rust", ("build-tests",), load=1, uses_cargo=True),
+    scenario("smoke", 0.8),
+    scenario("interface", 0.2),
+]
+
+# CI runs these after the default steps.
+REST = [
     Step("fmt", ("toolchain",), load=0.2),
     Step("lint", ("install",), load=0.2),
     Step("deny", ("install",), load=0.2),
     # These two often use only one core, so they run while scenarios can use the other.
     cargo("clippy", 1),
     cargo("doc", 1),
-    Step("rust", ("build-tests",), load=1, uses_cargo=True),
     # The last step that uses Cargo must be able to use all cores.
     cargo("seeds"),
     scenario("kazoo", 0.2),
     scenario("ensemble", 0.8),
     scenario("curator", 0.2),
     scenario("docs", 1),
+    scenario("live-quick", 0.6),
+    scenario("image", 1),
     scenario("kafka-ensemble", 1),
     scenario("hostile", 1),
     scenario("migration", 1),
@@ -60,7 +69,6 @@ FAST = [
     scenario("operations", 0.3),
     scenario("operator", 0.2),
     scenario("hosts", 0.2),
-    scenario("interface", 0.2),
     scenario("cclient", 0.2),
     # It measures how long a command takes.
     scenario("oxcli", ALONE),
@@ -71,20 +79,22 @@ SLOW = [
     Step("macos", ("toolchain",), ALONE),
     Step("semver", ("toolchain",), ALONE),
     *(scenario(name, ALONE) for name in (
-        "tls-matrix", "package", "package-lint", "formats", "crate", "helm", "image", "docker", "gozk", "kafka", "hbase", "systems",
+        "tls-matrix", "package", "package-lint", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems",
         "ensemble-long", "operations-java", "clients", "differential-long", "campaigns", "faults", "partial-failures", "upgrade",
         "saturation", "kubernetes", "docs-secured", "for-java", "hbase-kerberos", "interruptions", "runbooks", "chdb",
-        "calm", "pauses", "guest", "live", "active-directory",
+        "calm", "pauses", "guest", "live", "active-directory", "large-site",
     )),
     Step("embedded", ("build-tests",), ALONE),
     Step("simulation", ("toolchain",), ALONE),
     Step("fuzz", ("toolchain",), ALONE),
 ]
 
+ALL = DEFAULT + REST + SLOW
+
 
 def with_preparation(names: list[str]) -> list[Step]:
     """Returns the named steps and those that they need, in the order in which they start."""
-    steps, wanted = PREPARATION + FAST + SLOW, set(names)
+    steps, wanted = PREPARATION + ALL, set(names)
     for step in reversed(steps):
         if step.name in wanted:
             wanted.update(step.after)

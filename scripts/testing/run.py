@@ -1,5 +1,6 @@
-"""The test command. It installs what it needs (Debian, Maven, Python and Go packages), runs the steps side by side and stops
-at the first that fails. Its last line is 'N passed, N failed, N skipped'. The logs of the steps are in target/test-logs.
+"""The test command. Without arguments it runs the Rust tests, the interface check and real ensembles on one debug build,
+and needs neither root nor Java. Each step installs the packages that it needs. The steps run side by side, until one fails.
+The last line is 'N passed, N failed, N skipped'. The logs of the steps are in target/test-logs.
 """
 
 import argparse
@@ -10,8 +11,17 @@ import sys
 import tempfile
 import time
 
-from job import LOGS, Counts, Job, total
-from plan import FAST, PREPARATION, SLOW, Step, next_step, with_preparation
+from job import LOGS, Counts, Job, skips, total
+from plan import (
+    ALL,
+    DEFAULT,
+    PREPARATION,
+    REST,
+    SLOW,
+    Step,
+    next_step,
+    with_preparation,
+)
 
 ENVIRONMENT = """environment:
   SERVER_CMD              tests `$SERVER_CMD zoo.cfg` instead of a new build; compat-tests/lib/java-server is Apache's server
@@ -35,20 +45,24 @@ def number_from_environment(name: str, default: float) -> float:
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("scripts/test", description=__doc__, epilog=ENVIRONMENT,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("steps", nargs="*", metavar="STEP", help="the steps to run (default: the fast ones, as in CI)")
+    parser.add_argument("steps", nargs="*", metavar="STEP", help=f"the steps to run (default: {' '.join(step.name for step in DEFAULT)})")
+    parser.add_argument("--rest", action="store_true", help="run the steps that CI runs after the default ones")
     parser.add_argument("--full", action="store_true", help="run all steps, on an optimized server; takes hours")
     parser.add_argument("--list", action="store_true", help="print the names of the steps")
     parser.add_argument("--keep-going", action="store_true", help="continue after a failure")
     parser.add_argument("--verbose", action="store_true", help="print the log of each step when it ends")
     options = parser.parse_intermixed_args()
-    names = [step.name for step in FAST + SLOW]
+    names = [step.name for step in ALL]
     if options.list:
         print(*names, sep="\n")
         sys.exit()
     for name in options.steps:
         if name not in names:
             parser.error(f"no step is called {name}; scripts/test --list names them")
-    options.steps = names if options.full else options.steps or [step.name for step in FAST]
+
+    if options.rest:
+        options.steps += [step.name for step in REST]
+    options.steps = names if options.full else options.steps or [step.name for step in DEFAULT]
     return options
 
 
@@ -94,7 +108,7 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
 
 def print_summary(steps: list[Step], results: dict[Job, Counts], started: float) -> None:
     for job in results:
-        for line in re.findall(r"^SKIP.*|^test .* \.\.\. ignored.*", job.output(), re.MULTILINE):
+        for line in skips(job.output()):
             print(line)
     print(f"\n{'step':<18}{'start s':>9}{'elapsed s':>11}{'CPU s':>8}{'tests':>8}")
     for job in sorted(results, key=lambda job: -job.cpu_seconds):

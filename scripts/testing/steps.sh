@@ -8,7 +8,12 @@ STEP="$1" CHOSEN=("${@:2}")
 has cargo || PATH="$HOME/.cargo/bin:$PATH"
 export CARGO_TERM_COLOR=never
 
-RELEASES=(cda12de9b3710144320af766fce68fbc9b75ba2c 23a69412ec7e4b58d88e243b31f8abc5fd1652f5 c169e5d030e7d48f176030833fdad4a07577913d)
+RELEASES=(
+    cda12de9b3710144320af766fce68fbc9b75ba2c
+    23a69412ec7e4b58d88e243b31f8abc5fd1652f5
+    c169e5d030e7d48f176030833fdad4a07577913d # 1.0.0
+    487540e3b3dd36e67abe6178feef9e72fa619eda # 1.1.0
+)
 # All steps use one profile, so each dependency is compiled once. With dev, the server checks overflows and debug assertions.
 PROFILE="${OXKEEPER_TEST_PROFILE:-dev}"
 BUILD=(--locked --profile "$PROFILE" --features "${OXKEEPER_TEST_FEATURES:-}")
@@ -45,8 +50,11 @@ side_by_side() { scenarios --numprocesses="${ENSEMBLE_JOBS:-2}" --maxschedchunk=
 needs_build() { [ -z "$GIVEN_SERVER" ] || is_chosen 'differential|differential-long|kill9|campaigns'; }
 step_toolchain() {
     if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|macos|package|formats|crate|docker|guest|upgrade|runbooks|saturation|embedded|simulation|fuzz'; then
-        need_rust
+        need_rust || return 1
     fi
+    if is_chosen 'fmt|clippy'; then need_rust_linters || return 1; fi
+    # Earlier releases compile their own OpenSSL too.
+    if [[ ${BUILD[*]} == *vendored-openssl* ]] || is_chosen 'package|formats|guest|upgrade|runbooks|saturation|faults'; then need_perl; fi
 }
 # Runs beside the build, and before any server. After a failure here, the step that is affected tries again and reports it.
 step_install() {
@@ -56,8 +64,13 @@ step_install() {
     done
     return 0
 }
-# With the examples, Cargo selects the same features as for the tests, which then reuse this library.
-step_build() { if needs_build; then cargo build "${BUILD[@]}" --bins --examples; fi; }
+step_build() {
+    needs_build || return 0
+    # Compiling the library uses one core for much of the time, so its unit tests are compiled beside it.
+    if is_chosen rust; then step_build-tests || return 1; fi
+    # With the examples, Cargo selects the same features as for the tests, so both share one library.
+    cargo build "${BUILD[@]}" --bins --examples
+}
 step_build-tests() { cargo test "${BUILD[@]}" --no-run; }
 
 # ---- the source code ---------------------------------------------------------------------------
@@ -78,7 +91,8 @@ step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --features inter
 step_lint() {
     scripts/version --check && scripts/lint && scenarios --collect-only --quiet . && scenarios lib harness stress/calm
 }
-step_rust() { cargo test "${BUILD[@]}" --no-fail-fast; }
+# The output of the passed tests has the reasons for skips.
+step_rust() { cargo test "${BUILD[@]}" --no-fail-fast -- --show-output; }
 step_seeds() {
     scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mode mild --seeds 200 --threads "$(nproc)" &&
         scripts/simulate --mutants --quick && scripts/simulate --sequences 2
@@ -136,11 +150,14 @@ step_differential() { compat-tests/stress/differential/run --ops 20000; }
 step_differential-long() { compat-tests/stress/differential/run --ops 1000000; }
 step_hostile() { HOSTILE_CONNECTIONS="${HOSTILE_CONNECTIONS:-3000}" scenarios stress/hostile; }
 ensembles() { side_by_side "${@/#/ensemble/}"; }
+# These must need neither Java nor root.
+step_smoke() {
+    ensembles smoke.py scenario:ox-members,ox-leader-stops,ox-everybody-dies,ox-empty-member reconfig:ox-1-3-5-3
+}
 # The scenarios that take long and repeat what the simulator or another step proves run only in ensemble-long.
 step_ensemble() {
-    ensembles scenario:ox-members,ox-leader-stops,mixed-leader-stops,ox-everybody-dies,ox-empty-member \
-        scenario:java-leads,ox-leads,ox-leads-java38,ox-leads-java310,java-holds-its-folder \
-        reconfig:ox-1-3-5-3,ox-roles-change,mixed-1-3-5-3-ox-first,ox-joins-while-proposed,java-joins-while-proposed \
+    ensembles scenario:mixed-leader-stops,java-leads,ox-leads,ox-leads-java38,ox-leads-java310,java-holds-its-folder \
+        reconfig:ox-roles-change,mixed-1-3-5-3-ox-first,ox-joins-while-proposed,java-joins-while-proposed \
         reconfig:java-hears-a-modest-vote,ox-hears-a-modest-vote,ox-misses-the-hand-over,ox-stops-while-proposed \
         reconfig:java-is-to-come \
         sessions:ox-read-only,ox-unsure-leader,ox-quiet-term,mixed-local-upgrading \
@@ -175,7 +192,13 @@ step_campaigns() {
 }
 step_faults() { scripts/campaign faults --minutes 4 --linearizable-reads; }
 step_calm() { only_oxkeeper; scripts/campaign calm --seed "${CALM_FROM:-0}" --plans "${CALM_PLANS:-26}"; }
-step_live() { only_oxkeeper; scenarios features/live; }
+LONG_LIVE_TESTS='a_thousand_reloads or 900_java_sessions'
+step_live-quick() { only_oxkeeper; scenarios features/live "-k not ($LONG_LIVE_TESTS)"; }
+step_live() {
+    only_oxkeeper
+    if is_chosen live-quick; then scenarios features/live "-k $LONG_LIVE_TESTS"; else scenarios features/live; fi
+}
+step_large-site() { scenarios stress/large_site.py; }
 step_partial-failures() { side_by_side stress/partial '-k kafka or curator'; }
 step_upgrade() {
     local release
