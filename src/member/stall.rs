@@ -1,23 +1,24 @@
 //! Suspends timeouts while input is not being read.
 //!
-//! A thread that writes the log inline cannot read its sockets, and a paused process reads nothing at all. Session and
-//! peer timeouts are then measured against the start of the stall, until there has been time to read the backlog.
+//! A learner whose log is far behind stops reading from its leader, and a paused process reads nothing at all. Session
+//! and peer timeouts are then measured against the start of the stall, until there has been time to read the backlog.
 
 use super::Now;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
-/// A write or a wake-up that takes longer than this has stalled.
+/// A wait or a wake-up that takes longer than this has stalled.
 const STALL_MS: i64 = 100;
 /// The backlog of a stall gets as long to be read as it took to arrive, but at most this long.
 const BACKLOG_MAX_MS: i64 = 1_000;
 const NEVER: i64 = i64::MAX;
 
-/// Shared by a driver's threads. All times are monotonic. The fields use relaxed atomics: a value that is read a moment
+/// Shared by a driver's threads. All times are monotonic. Most fields use relaxed atomics: a value that is read a moment
 /// late only moves a timeout by that moment.
 #[derive(Debug)]
 pub struct Stall {
-    /// When the running inline write began.
-    writing_since_ms: AtomicI64,
+    /// When the current wait for the log began. Its reset releases the record of that wait to [`Stall::now`].
+    waiting_since_ms: AtomicI64,
     /// The last stall: its start, its length, its end, and when its backlog has been read.
     began_ms: AtomicI64,
     length_ms: AtomicI64,
@@ -31,14 +32,14 @@ impl Default for Stall {
     fn default() -> Self {
         let [began_ms, length_ms, until_ms, unread_ms] = [0; 4].map(AtomicI64::new);
         let ended_ms = AtomicI64::new(-STALL_MS);
-        Stall { writing_since_ms: AtomicI64::new(NEVER), began_ms, length_ms, ended_ms, until_ms, unread_ms }
+        Stall { waiting_since_ms: AtomicI64::new(NEVER), began_ms, length_ms, ended_ms, until_ms, unread_ms }
     }
 }
 
 impl Stall {
-    /// A thread that reads sockets begins to wait for the disk. Only one thread may do so at a time.
+    /// The one thread that reads from the leader begins to wait for the log.
     pub fn begins(&self, now_ms: i64) {
-        self.writing_since_ms.store(now_ms, Relaxed);
+        self.waiting_since_ms.store(now_ms, Relaxed);
     }
 
     /// It has finished.
@@ -46,14 +47,14 @@ impl Stall {
         if let Some(since_ms) = self.current(now_ms) {
             self.record(since_ms, now_ms - since_ms, now_ms);
         }
-        self.writing_since_ms.store(NEVER, Relaxed);
+        self.waiting_since_ms.store(NEVER, Release);
     }
 
     /// The timer has slept since `slept_ms` and was to wake at `planned_ms`. If it is late, the container or virtual
     /// machine was paused, perhaps for the whole sleep.
     pub fn wakes(&self, slept_ms: i64, planned_ms: i64, now_ms: i64) {
-        // A write that has lasted for the whole sleep is one stall, together with the pause.
-        let is_covered = now_ms < self.until_ms.load(Relaxed) || self.writing_since_ms.load(Relaxed) <= slept_ms;
+        // A wait that has lasted for the whole sleep is one stall, together with the pause.
+        let is_covered = now_ms < self.until_ms.load(Relaxed) || self.waiting_since_ms.load(Relaxed) <= slept_ms;
         if now_ms - planned_ms >= STALL_MS && !is_covered {
             self.record(slept_ms, now_ms - planned_ms, now_ms);
         }
@@ -77,9 +78,9 @@ impl Stall {
         Now { us, wall_ms, read_until_ms, stalled_ms }
     }
 
-    /// When the running write began, if it has stalled.
+    /// When the current wait began, if it has stalled.
     fn current(&self, now_ms: i64) -> Option<i64> {
-        Some(self.writing_since_ms.load(Relaxed)).filter(|since_ms| now_ms.saturating_sub(*since_ms) >= STALL_MS)
+        Some(self.waiting_since_ms.load(Acquire)).filter(|since_ms| now_ms.saturating_sub(*since_ms) >= STALL_MS)
     }
 
     /// A stall that begins right after another one has left no time to read that one's backlog. Timeouts then use the

@@ -149,9 +149,6 @@ impl Reactor {
             self.settings.large.release(charge);
             self.send_queue.write_done(number, connection, work);
             let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
-            if !self.settings.ensemble {
-                connection.excuse_late_reply(latency, now_ms);
-            }
             self.stats.count(latency);
             statistics::count_reply(&mut self.readings, &mut self.stats, op, reply.len(), latency, now_ms);
             if statistics::is_success(reply) {

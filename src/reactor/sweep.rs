@@ -35,14 +35,6 @@ impl Connection {
         Touch::has_missed_ping(now_ms - touch.last_ms(), self.timeout_ms().into())
     }
 
-    /// A reply restarts the client's read timeout, so a late one must restart the session's timeout too (LEASE-1). A
-    /// standalone server has no leases, and runs no sweep while it writes its log inline.
-    pub(super) fn excuse_late_reply(&mut self, latency_ms: i64, now_ms: i64) {
-        if latency_ms >= i64::from(self.timeout_ms()) * DELAYED_PERCENT / 100 {
-            self.excuse_silence(true, now_ms);
-        }
-    }
-
     /// Keeps the session of a connection that waits from expiring. Some libraries do not ping while they wait, and
     /// cannot be told from a dead client. So while the socket is read, silence is excused for one timeout only.
     fn excuse_silence(&mut self, is_read: bool, now_ms: i64) {

@@ -92,7 +92,7 @@ pub(super) fn start(config: &Config, clock: Clock, resources: &mut Resources) ->
     let settings = clients::reactor_settings(config, storage.field_max(), (policy, logins), budget.clone(), &driver);
 
     let (client_ports, moves) = net::port_moves::PortMoves::new(config);
-    let timer = driver.start(&log, snapshotter.clone(), disk_metrics.clone(), client_ports)?;
+    let timer = driver.start(snapshotter.clone(), disk_metrics.clone(), client_ports)?;
     let lock = resources.lock.clone();
     let log_thread = LogThread { log: log.clone(), driver: driver.clone(), timer, rescue: rescue.clone(), lock };
     disk_thread("log".into(), move || log_thread.run())?;

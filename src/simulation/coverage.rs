@@ -95,7 +95,6 @@ counters! {
     TtlExpired = "TTL node expired",
     OrphanDeleted = "strict: orphaned ephemeral node deleted",
     Stall = "timeouts suspended by a stall or pause",
-    InlineWrite = "strict: log written inline",
     SyncDuringPurge = "purge step waited for a TRUNC or SNAP sync",
     PowerCutInPurge = "power cut in a purge step",
     Shutdown = "graceful shutdown",

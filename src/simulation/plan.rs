@@ -72,8 +72,6 @@ pub struct Plan {
     /// One bit for each server that has a `dataLogDir`.
     pub log_volumes: u8,
     pub scrub_pause_ms: i64,
-    /// The driver writes a single record on the thread that reads input.
-    pub writes_inline: bool,
     /// Closed ports accept a connection and then close it, as behind a proxy.
     pub has_proxy: bool,
     /// `linearizableReads.prefixes`.
@@ -240,7 +238,6 @@ impl Plan {
             sets_root_acl: random.random_bool(0.2),
             log_volumes: one_of(random, [0, 0b1010_1010, u8::MAX]),
             scrub_pause_ms: if has_accidents || has_drill { one_of(random, [500, 2_000]) } else { 10_000 },
-            writes_inline: is_standalone && random.random_bool(0.6),
             has_proxy: random.random_bool(0.15),
             linearizable: Vec::from_iter((0..linearizable).map(|node| format!("{root}/n{node}"))),
             stock_servers: 0,
@@ -328,7 +325,7 @@ impl Plan {
             frame_max: JUTE_MAX_BUFFER,
             field_max: JUTE_MAX_BUFFER,
             eager_acl_check: false,
-            min_session_timeout_ms: 400,
+            min_session_timeout_ms: self.session_timeout_ms,
             max_session_timeout_ms: 40_000,
             sessionless_timeout_ms: 10_000,
             ensemble: !self.is_standalone,

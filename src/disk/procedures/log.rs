@@ -133,7 +133,7 @@ impl<D: Disk> TxnLog<D> {
         tree: &impl ReadTree,
         is_synced: impl FnOnce() -> bool,
     ) -> Result<bool, StoreError> {
-        if !(self.is_snapshot_due(0) && is_synced()) || self.storage.has_snapshot(tree.read(Tree::last_transaction)) {
+        if !(self.is_snapshot_due() && is_synced()) || self.storage.has_snapshot(tree.read(Tree::last_transaction)) {
             return Ok(false);
         }
         self.writer.roll_over()?;
@@ -142,14 +142,8 @@ impl<D: Disk> TxnLog<D> {
         Ok(true)
     }
 
-    /// Whether a thread that serves connections may write the next entry itself: no file has to be created, no snapshot
-    /// becomes due, and the last fsync took less than `sync_max`.
-    pub(crate) fn is_quick(&self, sync_max: Duration) -> bool {
-        self.writer.current_bytes() > 0 && self.writer.stats().sync_time_last < sync_max && !self.is_snapshot_due(1)
-    }
-
-    fn is_snapshot_due(&self, more: u64) -> bool {
-        self.policy.is_due(self.transactions + more, self.writer.stats().bytes - self.bytes_at_snapshot)
+    fn is_snapshot_due(&self) -> bool {
+        self.policy.is_due(self.transactions, self.writer.stats().bytes - self.bytes_at_snapshot)
     }
 
     fn write_groups(

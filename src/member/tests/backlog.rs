@@ -57,22 +57,6 @@ fn a_session_whose_requests_wait_for_the_server_does_not_expire() {
 }
 
 #[test]
-fn a_late_reply_of_a_standalone_server_restarts_the_session_timeout_once() {
-    let timeout_ms = i64::from(TIMEOUT_MS);
-    let mut world = World::new();
-    let a = world.connect(0);
-    world.settle();
-    world.create(a, 1, "/a", 0);
-
-    world.now_ms += timeout_ms / 2;
-    world.settle();
-
-    let sessions = &mut world.member.clients.engine.sessions;
-    assert!(sessions.expire(world.now_ms + timeout_ms - 1).is_empty());
-    assert_eq!(sessions.expire(world.now_ms + 2 * timeout_ms).len(), 1);
-}
-
-#[test]
 fn the_first_request_that_must_wait_touches_its_session() {
     let mut world = World::new();
     let a = world.connect(0);

@@ -167,7 +167,7 @@ fn a_stall_delays_an_expiry_by_its_backlog_and_not_by_a_whole_tick() {
 }
 
 #[test]
-fn a_slow_inline_write_suspends_timeouts_for_a_moment_longer() {
+fn a_long_wait_for_the_log_suspends_timeouts_for_a_moment_longer() {
     let stall = Stall::default();
     assert_eq!(stall.read_until(5_000), 5_000);
     stall.begins(5_000);

@@ -157,3 +157,16 @@ fn a_client_that_is_held_up_expires_only_if_the_server_could_have_heard_it() {
         assert_eq!(world.tree().sessions().contains_key(&session), stays, "{unread_writes}, {timeouts}");
     }
 }
+
+#[test]
+fn lease_1_a_standalone_session_outlasts_the_read_timeout_that_a_late_reply_restarts() {
+    for waited_ms in (0..TIMEOUT * 2 / 3).step_by(SWEEP_MS as usize) {
+        let (mut world, _) = with_a_waiting_write(false);
+        wait(&mut world, waited_ms);
+        world.settle();
+
+        let sessions = &mut world.member.clients.engine.sessions;
+        assert!(sessions.expire(world.now_ms + TIMEOUT * 3 / 4).is_empty(), "{waited_ms}");
+        assert_eq!(sessions.expire(world.now_ms + 2 * TIMEOUT).len(), 1);
+    }
+}

@@ -28,8 +28,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// How long a collection waits for the reactors. A reactor that writes the log inline cannot respond while the disk
-/// stalls, and operators need the metrics most at that time.
+/// How long a collection waits for the reactors. One that is stuck, or busy with a huge request, cannot respond, and
+/// operators need the metrics most at that time.
 const REACTOR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Collects the metrics of a server.
@@ -347,7 +347,6 @@ fn file_descriptors_max() -> i64 {
 mod tests {
     use super::*;
 
-    /// The reactor may be blocked in an inline write to a stalled disk.
     #[tokio::test]
     async fn an_unresponsive_reactor_keeps_its_last_sample() {
         let fixture = crate::server::driver::tests::Unstarted::new();

@@ -1,6 +1,5 @@
-//! The log thread: writes what was queued since the last fsync, while the next group gathers. A thread that serves
-//! connections may write a single entry itself, which saves two thread switches. Must not decide how entries are
-//! grouped or when a snapshot is due: [`TxnLog`] does.
+//! The log thread: writes what was queued since the last fsync, while the next group gathers. Must not decide how
+//! entries are grouped or when a snapshot is due: [`TxnLog`] does.
 
 use super::disk_metrics::DiskMetrics;
 use super::snapshots::Snapshotter;
@@ -16,8 +15,6 @@ use std::time::Duration;
 
 /// The longest sleep of the idle thread.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Entries are written inline only if the last fsync was faster than this: a slow disk would delay other connections.
-const INLINE_SYNC_MAX: Duration = Duration::from_micros(500);
 
 /// The transaction log of a server.
 pub struct Log {
@@ -26,14 +23,14 @@ pub struct Log {
     snapshotter: Arc<Snapshotter>,
     /// Set on a member of an ensemble, which measures the age of the proposals that it acknowledges.
     member_clock: Option<Clock>,
-    /// Locked by the log thread for each batch, and for an inline write only while the log thread sleeps.
+    /// Locked by the log thread for each batch, and by [`Log::roll`].
     held: Mutex<Held>,
 }
 
 /// The state that a thread locks in order to write the log.
-pub struct Held {
+struct Held {
     log: TxnLog<RealDisk>,
-    /// An inline write failed: the log thread ends with this error.
+    /// [`Log::roll`] has failed: the log thread ends with this error.
     failure: Option<StoreError>,
 }
 
@@ -57,19 +54,6 @@ impl Log {
             self.perform(work)?;
         }
         self.flush(&mut *self.hold()?, &[])
-    }
-
-    /// Locks the log for an inline write, if the lock is free and writing one entry is expected to be quick.
-    pub fn hold_if_quick(&self) -> Option<MutexGuard<'_, Held>> {
-        self.held.try_lock().ok().filter(|held| held.failure.is_none() && held.log.is_quick(INLINE_SYNC_MAX))
-    }
-
-    /// The inline write. After a failure it closes the server, which wakes the log thread.
-    pub(in crate::server) fn write_held(&self, mut held: MutexGuard<'_, Held>, entries: &[LogEntry]) {
-        if let Err(error) = held.log.write(entries, |group| self.acknowledge(group)) {
-            held.failure = Some(error);
-            self.host.close();
-        }
     }
 
     fn hold(&self) -> Result<MutexGuard<'_, Held>, StoreError> {
@@ -106,7 +90,7 @@ impl Log {
         held.failure.is_none()
     }
 
-    pub(in crate::server) fn flush(&self, held: &mut Held, entries: &[LogEntry]) -> Result<(), StoreError> {
+    fn flush(&self, held: &mut Held, entries: &[LogEntry]) -> Result<(), StoreError> {
         held.log.flush(entries, |group| self.acknowledge(group))?;
         self.host.finish_logged();
         self.snapshotter.files.log_closed();

@@ -5,12 +5,11 @@
 use super::Driver;
 use crate::member::Input;
 use crate::reactor::Submission;
-use crate::server::disk_threads::log_thread::Log;
 use crate::server::locked;
 use crate::server::peers::{Loan, LoanGuard};
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -48,8 +47,6 @@ impl Borrowed {
 /// One for each event loop. Only the first one that is created borrows links.
 pub struct Feeder {
     driver: Arc<Driver>,
-    /// Set on a standalone server.
-    inline_log: Option<Arc<Log>>,
     offers: Option<Receiver<Loan>>,
     links: Vec<Borrowed>,
 }
@@ -60,8 +57,7 @@ impl Feeder {
             .reactor_applies
             .store(driver.mailboxes.len() == 1 && !driver.storage.config().is_quorum(), Ordering::Relaxed);
         let offers = locked(&driver.offered_loans).take();
-        let inline_log = driver.log.get().and_then(Weak::upgrade);
-        Feeder { driver, inline_log, offers, links: Vec::new() }
+        Feeder { driver, offers, links: Vec::new() }
     }
 
     /// Accepts loans and watches their sockets. Returns whether one of them is readable.
@@ -81,7 +77,7 @@ impl Feeder {
     }
 
     /// Like [`Driver::submit`], with the packets that have arrived.
-    pub fn feed(&mut self, generation: u64, submissions: &mut Vec<Submission>, may_block: bool) {
+    pub fn feed(&mut self, generation: u64, submissions: &mut Vec<Submission>) {
         let (driver, mut guards, mut inputs) = (&self.driver, Vec::new(), Vec::new());
         for Borrowed { loan, is_readable, .. } in &mut self.links {
             if std::mem::take(is_readable)
@@ -93,10 +89,10 @@ impl Feeder {
             }
         }
         if inputs.is_empty() {
-            return driver.submit(generation, submissions, self.inline_log.as_deref().filter(|_| may_block));
+            return driver.submit(generation, submissions);
         }
         inputs.extend(driver.requests(generation, submissions));
-        let (wants_packets, barrier) = driver.step_together(driver.lock(), inputs, None);
+        let (wants_packets, barrier) = driver.step_together(driver.lock(), inputs);
         if barrier.is_some() {
             driver.lock().barrier_for_lender = barrier;
         }

@@ -3,14 +3,14 @@
 use super::Driver;
 use crate::member::{Contacts, Health};
 
-/// A timer that is this late, or an inline write that takes this long, is not just waiting for a CPU.
+/// A timer that is this late is not just waiting for a CPU.
 const LATE_MS: i64 = 1_000;
 
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct Vitals {
     /// The timer sleeps until a deadline that has not passed, or the server has stopped.
     pub is_timer_on_time: bool,
-    /// A reactor or the timer may be writing the log or an epoch file.
+    /// A reactor or the timer may be writing an epoch file or a configuration.
     pub waits_for_disk: bool,
 }
 
@@ -34,7 +34,7 @@ impl Driver {
         let state = self.lock();
         Vitals {
             is_timer_on_time: state.is_stopped || state.timer_ms > self.clock.now_ms() - LATE_MS,
-            waits_for_disk: state.member.is_blocked() || self.now().stalled_ms >= LATE_MS,
+            waits_for_disk: state.member.is_blocked(),
         }
     }
 }

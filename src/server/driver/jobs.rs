@@ -123,7 +123,7 @@ impl Driver {
             let is_sync_over = !matches!(done, Done::Received(_));
             // Wait until no barrier can defer this input: the new tree must be in place before the sync lock is
             // released.
-            self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::JobDone(done), None);
+            self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::JobDone(done));
             if is_sync_over && sync_lock.take().is_some() {
                 self.lock().is_replacing_files = false;
                 self.stepped.notify_all();

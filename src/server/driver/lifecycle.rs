@@ -5,7 +5,6 @@ use super::{Driver, State, keepalive};
 use crate::member::{Input, Member};
 use crate::server::disk_threads::Host;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
-use crate::server::disk_threads::log_thread::Log;
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::net::port_moves::PortMoves;
 use crate::server::peers::{Election, Link, Peers};
@@ -23,7 +22,6 @@ impl Driver {
     /// except the log has ended.
     pub fn start(
         self: &Arc<Self>,
-        log: &Arc<Log>,
         snapshotter: Arc<Snapshotter>,
         disk_metrics: Arc<DiskMetrics>,
         client_ports: PortMoves,
@@ -32,11 +30,6 @@ impl Driver {
         let me = config.more.my_id.filter(|_| config.is_quorum());
         let peers = me.map(|me| Peers::new(config, me, self.storage.packet_max(), self.clone())).transpose()?;
         self.register_for_reloads(peers.as_deref());
-        // Only a standalone server writes inline. A member must keep reading its sockets during an fsync, because a
-        // quorum may commit without it.
-        if peers.is_none() {
-            self.log.get_or_init(|| Arc::downgrade(log));
-        }
         let (driver, for_jobs, (sender, jobs)) = (self.clone(), snapshotter.clone(), channel());
         let job_thread = disk_thread("jobs".into(), move || driver.run_jobs(jobs, &for_jobs))?;
         let (to_keepalive, from_timer) = channel();
@@ -50,7 +43,7 @@ impl Driver {
         if let Some(peers) = peers {
             state.network = Some(Network { election: Election::start(&peers)?, peers, listener: None, client_ports });
         }
-        self.step_locked(state, Input::Start, None);
+        self.step_locked(state, Input::Start);
         let driver = self.clone();
         disk_thread("timer".into(), move || {
             driver.run_timer(&disk_metrics, to_keepalive);
@@ -113,7 +106,7 @@ impl Driver {
             self.stall.wakes(slept_ms, planned_ms, now_ms);
             woke_ms = now_ms;
             if state.member.next_deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
-                self.step_locked(state, Input::Timeout, None);
+                self.step_locked(state, Input::Timeout);
             } else {
                 drop(state);
             }
@@ -164,7 +157,7 @@ impl Driver {
     pub fn restore(&self, tree: Tree) -> Result<Zxid, String> {
         let (mut state, (sender, results)) = (self.lock(), channel());
         state.restore = Some(sender).filter(|_| !state.is_stopped);
-        self.step_locked(state, Input::Restore(Box::new(tree)), None);
+        self.step_locked(state, Input::Restore(Box::new(tree)));
         // An error arrives before the old tree is back in place; the channel closes after that.
         results.iter().last().unwrap_or_else(|| Err("the server is shutting down".into()))
     }

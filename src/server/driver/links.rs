@@ -91,11 +91,11 @@ impl Driver {
 impl Host for Driver {
     fn voted(&self, from: ServerId, notification: Notification, extension: Option<Extension>) {
         let vote = Input::Vote { from, notification, extension };
-        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), vote, None);
+        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), vote);
     }
 
     fn unreachable(&self, peer: ServerId) {
-        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::VoterUnreachable(peer), None);
+        self.step_locked(self.wait_until(|state| !state.member.is_blocked()), Input::VoterUnreachable(peer));
     }
 
     fn opened(&self, link: &Link) {
@@ -104,11 +104,11 @@ impl Host for Driver {
             return link.close(None);
         }
         state.links.insert(link.id, link.clone());
-        self.step_locked(state, Input::PeerOpened(link.id), None);
+        self.step_locked(state, Input::PeerOpened(link.id));
     }
 
     fn received(&self, link: LinkId, packets: Vec<Packet>, is_stall: bool) {
-        if !self.step_locked(self.lock(), Input::Packets { link, packets }, None) {
+        if !self.step_locked(self.lock(), Input::Packets { link, packets }) {
             self.wait_for_core(is_stall);
         }
     }
@@ -130,7 +130,7 @@ impl Host for Driver {
     fn closed(&self, link: LinkId, reason: Disconnect) {
         let mut state = self.lock();
         state.links.remove(&link);
-        self.step_locked(state, Input::PeerClosed { link, reason }, None);
+        self.step_locked(state, Input::PeerClosed { link, reason });
     }
 
     fn record_closing(&self, took: Duration) {

@@ -6,14 +6,13 @@ use crate::disk::Epochs;
 use crate::disk::markers::Markers;
 use crate::disk::procedures::LogEntry;
 use crate::member::{Input, Member, Mode};
-use crate::server::disk_threads::log_thread::{Held, Log};
 use crate::server::disk_threads::{Host, LogWork};
 use crate::server::locked;
 use crate::server::tree_lock::TreeLock;
 use crate::wire::proto::Zxid;
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 #[derive(Default)]
@@ -26,16 +25,6 @@ pub(super) struct LogQueue {
 }
 
 impl Driver {
-    /// Takes the log and a single entry, if that avoids waking the log thread and the write is quick. Later
-    /// entries wake that thread, which then waits for the log's lock, so the order is kept.
-    pub(super) fn take_for_inline_write<'a>(
-        queue: &mut LogQueue,
-        log: Option<&'a Log>,
-    ) -> Option<(&'a Log, MutexGuard<'a, Held>, Vec<LogEntry>)> {
-        let log = log.filter(|_| queue.is_asleep && queue.entries.len() == 1)?;
-        Some((log, log.hold_if_quick()?, std::mem::take(&mut queue.entries)))
-    }
-
     /// Passes the log's progress to the core, if the log thread has left that to the reactor.
     pub fn report_logged(&self) {
         if self.unreported.load(Ordering::Relaxed) != 0 {
@@ -85,7 +74,7 @@ impl Host for Driver {
     }
 
     fn finish_logged(&self) {
-        self.step_locked(self.lock(), None, None);
+        self.step_locked(self.lock(), None);
     }
 
     fn is_synced(&self) -> bool {
@@ -111,7 +100,7 @@ impl Host for Driver {
 
     fn close(&self) {
         self.step(Input::Shutdown);
-        // The log thread may have to report a failed inline write.
+        // The log thread may have to report a failed roll.
         self.log_work.notify_all();
     }
 

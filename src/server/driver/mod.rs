@@ -1,8 +1,7 @@
 //! The production driver of [`Member`]: one mutex around the core, and the queues that its outputs go to.
 //!
 //! There is no core thread. A step runs on the thread that has the input: a reactor, the reader of a peer, the log
-//! thread, the job thread or the timer. Locks are taken in this order: log or loan, core,
-//! tree, mailbox; a thread that holds the core may try for the log, but never waits for it.
+//! thread, the job thread or the timer. Locks are taken in this order: log or loan, core, tree, mailbox.
 //!
 //! The driver makes no protocol decision. It must not depend on `admin` or `clients`, nor on Zab or the election.
 
@@ -25,7 +24,6 @@ pub(super) use health::Vitals;
 pub(super) use mailbox::Arrival;
 
 use super::disk_threads::audit_log::AuditLog;
-use super::disk_threads::log_thread::Log;
 use super::live::{Live, Part, Reload};
 use super::locked;
 use super::peers::{Link, Loan};
@@ -51,7 +49,7 @@ use log_queue::LogQueue;
 use mailbox::Mailbox;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use tokio::sync::mpsc;
 use watch_totals::WatchTotals;
 
@@ -82,8 +80,6 @@ pub(super) struct Driver {
     /// Held during a barrier job, and while the scrubber reads or repairs the epoch files. Taken before the core's
     /// lock.
     epoch_files: Mutex<()>,
-    /// For the inline writes of a standalone server. Each [`Feeder`] holds the log, because the log holds the driver.
-    log: OnceLock<Weak<Log>>,
     /// Carries busy links to the [`Feeder`] that has taken the receiver.
     loans: mpsc::Sender<Loan>,
     offered_loans: Mutex<Option<mpsc::Receiver<Loan>>>,
@@ -172,7 +168,6 @@ impl Driver {
             storage,
             membership: Mutex::new(membership),
             epoch_files: Mutex::new(()),
-            log: OnceLock::new(),
             reactor_applies: AtomicBool::new(false),
             unreported: AtomicI64::new(0),
             loans,
@@ -237,10 +232,10 @@ impl Driver {
         self.published.outstanding.load(Ordering::Relaxed)
     }
 
-    /// Passes a reactor's batch to the core. The caller may write a single record to `inline_log` itself.
-    pub fn submit(&self, generation: u64, submissions: &mut Vec<Submission>, inline_log: Option<&Log>) {
+    /// Passes a reactor's batch to the core.
+    pub fn submit(&self, generation: u64, submissions: &mut Vec<Submission>) {
         if let Some(input) = self.requests(generation, submissions) {
-            self.step_locked(self.lock(), input, inline_log);
+            self.step(input);
         }
     }
 

@@ -5,7 +5,6 @@ use super::{Driver, State};
 use crate::disk::procedures::LogEntry;
 use crate::member::{Fatal, Input, Job, Output};
 use crate::server::ServerError;
-use crate::server::disk_threads::log_thread::Log;
 use crate::server::peers::Link;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
@@ -26,20 +25,14 @@ pub(super) struct Effects {
 impl Driver {
     /// Passes one input to the core, and carries out its outputs.
     pub fn step(&self, input: Input) {
-        self.step_locked(self.lock(), input, None);
+        self.step_locked(self.lock(), input);
     }
 
-    /// Like [`Driver::step`], with the lock already held. The caller writes a single record to `inline_log` if the
-    /// log thread sleeps and the disk is quick. Returns whether more packets may be read from peers.
-    pub(super) fn step_locked(
-        &self,
-        state: MutexGuard<'_, State>,
-        input: impl Into<Option<Input>>,
-        inline_log: Option<&Log>,
-    ) -> bool {
-        let (mut wants_packets, mut barrier) = self.step_together(state, input.into(), inline_log);
+    /// Like [`Driver::step`], with the lock already held. Returns whether more packets may be read from peers.
+    pub(super) fn step_locked(&self, state: MutexGuard<'_, State>, input: impl Into<Option<Input>>) -> bool {
+        let (mut wants_packets, mut barrier) = self.step_together(state, input.into());
         while let Some(done) = barrier.and_then(|job| self.run_barrier(job)) {
-            (wants_packets, barrier) = self.step_together(self.lock(), [Input::JobDone(done)], None);
+            (wants_packets, barrier) = self.step_together(self.lock(), [Input::JobDone(done)]);
         }
         wants_packets
     }
@@ -50,7 +43,6 @@ impl Driver {
         &self,
         mut guard: MutexGuard<'_, State>,
         inputs: impl IntoIterator<Item = Input>,
-        inline_log: Option<&Log>,
     ) -> (bool, Option<Job>) {
         // The core may be half changed. A runtime catches the panic of a task without ending the server.
         if self.state.is_poisoned() {
@@ -76,7 +68,6 @@ impl Driver {
         state.send_staged(&mut effects);
         self.published.outstanding.store(state.member.outstanding(), Ordering::Relaxed);
 
-        let inline = Self::take_for_inline_write(&mut state.log, inline_log.filter(|_| effects.barrier.is_none()));
         let wakes_log = !state.log.entries.is_empty() && std::mem::take(&mut state.log.is_asleep);
         let wakes_timer = state.member.next_deadline().is_some_and(|deadline_ms| deadline_ms < state.timer_ms);
         if wakes_timer {
@@ -101,9 +92,6 @@ impl Driver {
         (0..self.mailboxes.len())
             .filter(|id| effects.reactors & (1 << id) != 0)
             .for_each(|id| self.mailboxes[id].wake());
-        if let Some((log, held, entries)) = inline {
-            self.stalled(|| log.write_held(held, &entries));
-        }
         (wants_packets, effects.barrier)
     }
 

@@ -12,9 +12,8 @@ use crate::simulation::plan::empty_tree;
 use crate::simulation::world::World;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
-use std::time::Duration;
 
-/// After a write of this length, the next one is left to the log thread.
+/// A write of this length counts as slow.
 const SLOW_MS: i64 = 5;
 
 /// The result of a job, on its way to the core.
@@ -48,10 +47,6 @@ pub struct DiskThreads {
     pub logged: Zxid,
     /// The last one that the log thread has written in that role.
     pub(super) written: Zxid,
-    /// A thread that reads input is writing the log, until about then.
-    pub inline_until: Option<i64>,
-    /// The last write was slow. The log measures that with a real clock, which does not run here.
-    was_slow: bool,
     /// Some write of this process was slow, or seemed so because of a pause or a jump of the clock.
     pub has_been_slow: bool,
     snapshot: Option<SnapshotJob<SimDisk>>,
@@ -74,8 +69,6 @@ impl DiskThreads {
             unlogged_bytes: 0,
             logged: Zxid::ZERO,
             written: Zxid::ZERO,
-            inline_until: None,
-            was_slow: false,
             has_been_slow: false,
             snapshot: None,
             is_syncing: false,
@@ -142,12 +135,6 @@ impl World {
         if delay >= SLOW_MS {
             disk.has_been_slow = true;
         }
-        let is_quick = !std::mem::replace(&mut disk.was_slow, delay >= SLOW_MS) && disk.log.is_quick(Duration::MAX);
-        if self.plan.writes_inline && disk.taken == 1 && !p.has_backpressure && is_quick {
-            self.reach(Situation::InlineWrite);
-            p.stall.begins(self.clock(p.n));
-            disk.inline_until = Some(self.now + delay);
-        }
         self.later(p.n, delay, 0, Task::WriteLog);
     }
 
@@ -157,10 +144,6 @@ impl World {
         disk.log.write(&disk.queued[..taken], |group| self.check().logged(p.n, group.last))?;
         let Some(last) = disk.queued.drain(..taken).next_back().map(|entry| entry.zxid) else { return Ok(()) };
         disk.written = last;
-        if disk.inline_until.take().is_some() {
-            p.stall.ends(self.clock(p.n));
-            return self.report_logged(p, last);
-        }
         if disk.log.roll_for_snapshot(&*p.shared.tree.borrow(), || p.status.mode.serves())? {
             self.start_snapshot(p);
         }

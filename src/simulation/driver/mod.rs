@@ -174,10 +174,8 @@ impl Process {
             Task::Receive(connection) => world.connections.get(connection).map(|connection| connection.reactor),
             _ => None,
         };
-        let reads_input = reactor.is_some() || matches!(task, Task::Read { .. });
-        let inline_until = self.disk.inline_until.filter(|_| reads_input).map_or(0, |until| until.max(world.now + 1));
         let reactor_until = reactor.map_or(0, |reactor| self.reactors[usize::from(reactor)].paused_until);
-        self.paused_until.max(inline_until).max(reactor_until)
+        self.paused_until.max(reactor_until)
     }
 }
 

@@ -220,9 +220,8 @@ impl World {
             reactor.enforce_limits(0, now_ms, turn);
             reactor.silent(p.stall.read_until(now_ms), &mut turn.close);
         }
-        // Only the clients of the mild mode depend on the periodic sweep.
-        if self.plan.mild.is_some() && sweeps_at.is_none() {
-            let interval_ms = i64::from(self.plan.session_timeout_ms) / 16;
+        if sweeps_at.is_none() && !connections.is_empty() {
+            let interval_ms = reactor.sweep_interval_ms();
             *sweeps_at = Some(self.now + interval_ms);
             self.later(p.n, interval_ms, 0, Task::Turn(id));
         }

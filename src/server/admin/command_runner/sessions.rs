@@ -247,7 +247,7 @@ impl CommandRunner {
             identities: [].into(),
             reads: Vec::new(),
         };
-        self.driver.submit(generation, &mut vec![Submission { connection: NO_CONNECTION, what }], None);
+        self.driver.submit(generation, &mut vec![Submission { connection: NO_CONNECTION, what }]);
 
         let ended = async {
             // Without a leader, the tree may hold transactions that are not committed.

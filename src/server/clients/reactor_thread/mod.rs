@@ -244,8 +244,8 @@ pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) 
         }
         tasks.spawn_local(event_loop.clone().unstall());
         tasks.spawn_local(event_loop.clone().resume_paced());
-        // In a task of its own: the runtime polls the sockets before it resumes this future, which would delay the
-        // reply to an inline write by a system call.
+        // In a task of its own: the runtime polls the sockets before it resumes this future, which would delay
+        // each delivery by a system call.
         tasks.spawn_local(event_loop.serve_mailbox());
 
         // Every connection needs these tasks, so a panic in one of them ends the server.

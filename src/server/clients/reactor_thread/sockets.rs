@@ -21,8 +21,6 @@ const READ_MAX: usize = 64 << 10;
 const MUCH_INPUT: usize = 1 << 10;
 /// Write requests are collected across sockets, and submitted at once when there are this many.
 const SUBMISSIONS_MAX: usize = 256;
-/// When only one connection has sent anything for this long, the reactor thread may fsync the log itself.
-const SOLE_CLIENT_MS: i64 = 100;
 /// Connections that one step closes. Each takes several system calls, and the reactor may end thousands at once.
 const CLOSES_MAX: usize = 16;
 /// The most reads from the socket of a client that has disconnected.
@@ -80,8 +78,6 @@ pub struct Sockets {
     pub large_writes: LargeWrites,
     /// The reactor's outputs that have not been carried out yet.
     pub effects: Turn,
-    /// The connection that sent last, and since when it has been the only sender, ms.
-    last_sender: (Number, i64),
     buffer: Box<[u8]>,
 }
 
@@ -98,7 +94,6 @@ impl Sockets {
             slots: ByNumber::default(),
             large_writes: LargeWrites::default(),
             effects: Turn::default(),
-            last_sender: (0, 0),
             buffer,
         }
     }
@@ -127,7 +122,7 @@ impl Sockets {
             audit.write(std::mem::take(&mut self.effects.audited));
         }
         if self.are_links_overdue() || self.effects.submissions.len() >= SUBMISSIONS_MAX {
-            self.feeder.feed(self.reactor.generation(), &mut self.effects.submissions, false);
+            self.submit();
         }
         self.flush_and_close(input.map(|(number, _)| number));
     }
@@ -161,9 +156,6 @@ impl Sockets {
             began_us
         });
         let now_ms = began_us.saturating_sub_unsigned(waited_us) / 1_000;
-        if let Some((number, _)) = input.filter(|(number, _)| *number != self.last_sender.0) {
-            self.last_sender = (number, now_ms);
-        }
         driver.watches.update(self.id, reactor);
         reactor.readings.observe(metrics::GATE_WAIT_SECONDS, "readers", waited_us, 1);
         reactor.count_reads(|| driver.clock.now_ms() - now_ms);
@@ -265,10 +257,9 @@ impl Sockets {
         turn.flush.iter().filter_map(|number| self.slots.get(*number)).for_each(Slot::wake);
     }
 
-    /// Submits the collected requests and the packets of peers. For a sole client, this thread also writes the log.
+    /// Submits the collected requests and the packets of peers.
     pub fn submit(&mut self) {
-        let is_sole_client = self.driver.clock.now_ms() - self.last_sender.1 >= SOLE_CLIENT_MS;
-        self.feeder.feed(self.reactor.generation(), &mut self.effects.submissions, is_sole_client);
+        self.feeder.feed(self.reactor.generation(), &mut self.effects.submissions);
     }
 
     /// Writes as much output as the socket accepts, and returns the number of bytes.
