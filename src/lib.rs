@@ -99,7 +99,10 @@ pub use {
 };
 
 #[doc(hidden)]
-pub use {consensus::extension::fuzz as fuzz_extension, reactor::keeper::fuzz::run as fuzz_keeper};
+pub use {
+    consensus::extension::fuzz as fuzz_extension,
+    reactor::fuzz::{run as fuzz_connection, run_with_keeper as fuzz_keeper},
+};
 
 #[cfg(test)]
 mod tidy;

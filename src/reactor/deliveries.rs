@@ -5,7 +5,6 @@ use super::auditing::{OrphanedWrites, split_reply};
 use super::limits::SMALL_REPLY;
 use super::messages::CloseReasons;
 use super::queue::PendingWrite;
-use super::work::ITERATION_WORK;
 use super::{CloseReason, Delivery, Item, Listings, Number, Reactor, Turn, keeper, statistics};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -14,7 +13,7 @@ use crate::wire::proto::{ErrorCode, Zxid};
 impl Reactor {
     /// Processes the deliveries of the member core, which must be complete up to the tree's zxid. A read behind a
     /// completed write sees the current tree, so it is executed only after the last delivery (WATCH-1).
-    pub fn deliver(
+    pub(super) fn process_deliveries(
         &mut self,
         tree: &Tree,
         deliveries: impl IntoIterator<Item = Delivery>,
@@ -22,7 +21,6 @@ impl Reactor {
         now_ms: i64,
         turn: &mut Turn,
     ) {
-        self.watches.remove_closed(if self.is_scheduled { 0 } else { ITERATION_WORK });
         deliveries.into_iter().for_each(|delivery| self.process_delivery(tree, delivery, now_ms, turn));
         self.fan_out.forget_verdicts();
         self.flush_events(turn);

@@ -119,7 +119,7 @@ impl Reactor {
                 continue;
             }
             // The driver writes to a full socket anyway, as soon as it becomes writable.
-            if !(connection.is_socket_full && self.is_scheduled) {
+            if !connection.is_socket_full {
                 self.send_queue.push(*number, connection, frame.len());
             }
             self.limits.count_event(connection, frame.len());

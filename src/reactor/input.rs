@@ -132,10 +132,13 @@ impl Reactor {
     ) {
         let is_late = crate::mutant::is(crate::mutant::Mutant::ReadsBeforeDelivered);
         if !is_late {
-            self.deliver(tree, std::mem::take(&mut deliveries), load, now_ms, turn);
+            self.process_deliveries(tree, std::mem::take(&mut deliveries), load, now_ms, turn);
         }
         match input {
-            Some((number, bytes)) => self.receive(tree, number, bytes, load, now_ms, turn),
+            Some((number, bytes)) => {
+                self.work.begin_input(bytes.len(), !self.is_heavy(number, || now_ms));
+                self.process_received(tree, number, bytes, load, now_ms, turn);
+            }
             // Remove the watches of closed connections only in an iteration without input. Otherwise each ready
             // connection would wait for one batch of removals.
             None => {
@@ -144,7 +147,7 @@ impl Reactor {
             }
         }
         if is_late {
-            self.deliver(tree, deliveries, load, now_ms, turn);
+            self.process_deliveries(tree, deliveries, load, now_ms, turn);
         }
     }
 
@@ -207,21 +210,28 @@ impl Reactor {
         stalled.map(|(number, _)| number).collect()
     }
 
-    /// Processes bytes from a client. A connection starts with either a four-letter word or a ConnectRequest.
-    pub fn receive(&mut self, tree: &Tree, number: Number, bytes: &[u8], load: usize, now_ms: i64, turn: &mut Turn) {
+    /// Processes bytes from a client, within the budget of work that the caller has set.
+    pub(super) fn process_received(
+        &mut self,
+        tree: &Tree,
+        number: Number,
+        bytes: &[u8],
+        load: usize,
+        now_ms: i64,
+        turn: &mut Turn,
+    ) {
         self.stats.bytes_received += bytes.len() as u64;
-        let (mut is_probe, mut is_fresh, mut translated) = (false, false, None);
+        let mut is_fresh = false;
+        let mut translated = None;
         if let Some(connection) = self.connections.get_mut(number) {
             connection.activity.received(bytes.len(), now_ms);
             // A client that pings without reading frees no memory.
             if !bytes.is_empty() && !connection.is_socket_full {
                 connection.activity.mark_progress();
             }
-            is_probe = self.is_scheduled && !connection.activity.is_heavy(|| now_ms);
             is_fresh = matches!(connection.state, State::Fresh);
             translated = connection.framing.as_mut().map(|framing| framing.translate_input(bytes));
         }
-        self.work.begin_input(bytes.len(), is_probe);
         self.process_input(tree, number, translated.as_deref().unwrap_or(bytes), load, now_ms, turn);
         if is_fresh || translated.is_some() {
             self.check_framing(number, is_fresh, now_ms, turn);

@@ -63,15 +63,15 @@ impl Reactor {
         }
     }
 
-    /// Has the driver retry the withheld output. A scheduling driver wakes a task for each retry, so it gets only the
+    /// Has the driver retry the withheld output. The server wakes a task for each retry, so it gets only the
     /// connections that can proceed: thousands of futile wake-ups in each iteration would starve all others.
     pub(super) fn flush_withheld(&mut self, now_ms: i64, turn: &mut Turn) {
         let is_paused = self.mode.is_paused();
 
         self.withheld.connections.retain(|number| {
             let Some(connection) = self.connections.get(*number) else { return false };
-            let must_wait = self.is_scheduled
-                && matches!(&connection.state, State::Open { touch, .. } if is_paused || !touch.is_leased(now_ms));
+            let must_wait =
+                matches!(&connection.state, State::Open { touch, .. } if is_paused || !touch.is_leased(now_ms));
             if !must_wait {
                 turn.flush.push(*number);
             }

@@ -552,6 +552,12 @@ impl Reactor {
         }
     }
 
+    /// Pretends that all large replies differ, so that each connection needs its own copy.
+    #[cfg(test)]
+    pub fn make_replies_differ(&mut self) {
+        self.limits.shared_replies.always_collides = true;
+    }
+
     /// Pretends that other connections have buffered `bytes` of input. Returns the total of all connections.
     #[cfg(test)]
     pub fn keep_for_others(&mut self, bytes: usize) -> usize {

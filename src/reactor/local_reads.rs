@@ -90,7 +90,7 @@ impl Reactor {
         let (zxid_floor, batch) =
             (connection.handshake.zxid_floor(), Some((batch, connection.queue.set_watches_cursor())));
         // `keeper::Framing` rewrites the output.
-        let may_share = self.is_scheduled && connection.framing.is_none();
+        let may_share = connection.framing.is_none();
         let splice = may_share.then(|| self.limits.splice());
         let limits =
             ReadLimits { reply_max, zxid_floor, batch, multi_read, dialect, discovered, splice: splice.as_ref() };

@@ -9,6 +9,9 @@
 //! Each event-loop iteration holds the tree's read lock, and processes all deliveries before it executes any read,
 //! including the reads that a delivered reply unblocks. The core delivers under the write lock, so the reactor has then
 //! seen every change up to the tree's zxid (WATCH-1, WATCH-3).
+//!
+//! An iteration does a bounded amount of work (see `work`). So a driver runs another one while `needs_step` is true,
+//! and one for each connection for which `can_resume` is.
 
 mod activity;
 mod admission;
@@ -23,6 +26,7 @@ mod connection;
 mod deliveries;
 mod events;
 mod exclusions;
+pub(crate) mod fuzz;
 mod growth;
 mod handshake;
 mod identities;
@@ -55,6 +59,7 @@ mod slow;
 mod statistics;
 mod sweep;
 mod top_talkers;
+mod unscheduled;
 mod watches;
 mod work;
 
@@ -220,11 +225,6 @@ pub struct Reactor {
     pub(crate) has_key_scheme: bool,
     /// `watchCatchUp.skipReceived`.
     pub(crate) skips_received: bool,
-    /// Whether the driver serves heavy connections (see `work.rs`) last, and runs another iteration whenever
-    /// [`Reactor::needs_step`] is true. The reactor can then give other connections short iterations, and spread a
-    /// large batch of watch events over several iterations. Such a driver sends with [`Reactor::write_output`], so
-    /// large replies can be shared too.
-    pub(crate) is_scheduled: bool,
     pub(crate) linearizable: Linearizable,
     /// Whether `stmk` is enabled. Otherwise it is refused without waiting for its argument.
     pub(crate) reads_trace_mask: bool,
@@ -261,7 +261,6 @@ impl Reactor {
             keeper: None,
             has_key_scheme: false,
             skips_received: true,
-            is_scheduled: false,
             linearizable: Linearizable::default(),
             reads_trace_mask: true,
             settings,

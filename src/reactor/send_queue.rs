@@ -86,7 +86,7 @@ impl Reactor {
         // server never tried to send.
         let is_long = queue.bytes - added > self.limits.pool(Resource::Output).max;
         let (mut due, mut work) = (if is_long { added } else { 0 }, 0);
-        while (work < ITERATION_WORK || due > 0 || !self.is_scheduled)
+        while (work < ITERATION_WORK || due > 0)
             && let Some(entry) = queue.entries.pop_front()
         {
             let (Entry::Send(number) | Entry::Resume(number)) = entry;

@@ -57,11 +57,18 @@ pub(super) struct Splice<'a> {
 #[derive(Debug, Default)]
 pub(super) struct SharedReplies {
     entries: HashMap<u64, Entry>,
+    #[cfg(test)]
+    pub always_collides: bool,
 }
 
 impl SharedReplies {
     /// Looks for a copy of `body`. `version` distinguishes bodies that may differ only in the middle.
     pub(super) fn find(&self, body: &[u8], version: i64) -> Found {
+        #[cfg(test)]
+        if self.always_collides {
+            return Found::Collision;
+        }
+
         let sample = (version, body.len(), body.first_chunk::<SAMPLE_BYTES>(), body.last_chunk::<SAMPLE_BYTES>());
         let key = BuildHasherDefault::<DefaultHasher>::new().hash_one(sample);
 

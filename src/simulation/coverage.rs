@@ -130,6 +130,8 @@ counters! {
     RequestBatch = "consecutive forwarded requests in one batch",
     CumulativeAck = "one ACK for several proposals",
     CumulativeCommit = "one COMMIT for several proposals",
+    RequestsResumed = "requests resumed in a later iteration",
+    SharedReply = "mild: large reply shared",
     MildElection = "mild: leader elected early",
     MildSilentDeath = "mild: client dies without closing its socket",
 }

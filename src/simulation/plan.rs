@@ -84,6 +84,8 @@ pub struct Plan {
     pub drift_per_mille: [i64; 8],
     /// Monotonic clocks jump forward, which no lease survives. All other guarantees must hold.
     pub has_clock_jumps: bool,
+    /// The memory that a server may use, from which its reactors derive their limits.
+    pub memory_bytes: Option<u64>,
     pub settings: Settings,
     pub log: LogOptions,
     pub config: Config,
@@ -244,6 +246,7 @@ impl Plan {
             older_servers: if seed.is_multiple_of(3) { (seed / 3) as u8 } else { 0 },
             drift_per_mille: std::array::from_fn(|_| one_of(random, [-10, 0, 3, 10])),
             has_clock_jumps: random.random_bool(0.15),
+            memory_bytes: one_of(random, [None, Some(64 << 20), Some(512 << 20)]),
             settings,
             log: LogOptions {
                 preallocate: one_of(random, [0, 4096]),
@@ -329,7 +332,7 @@ impl Plan {
             max_session_timeout_ms: 40_000,
             sessionless_timeout_ms: 10_000,
             ensemble: !self.is_standalone,
-            outstanding_max: 1000,
+            outstanding_max: self.config.global_outstanding_limit,
             throttle: RequestThrottle::default(),
             large: Arc::new(LargeRequests::new(-1, -1)),
             provider: Provider::default(),
@@ -359,6 +362,7 @@ fn draw_config(random: &mut StdRng, reconfigures: bool, sessions: Sessions) -> C
         standalone_enabled: false,
         extended_types_enabled: true,
         read_only_mode: random.random_bool(if sessions == Sessions::Global { 0.1 } else { 0.6 }),
+        global_outstanding_limit: one_of(random, [8, 1_000, 1_000]),
         snap_count: one_of(random, [10, 50, 200]),
         autopurge_purge_interval_hours: 1,
         snapshot_size_factor: one_of(random, [-1.0, -1.0, 0.0, 0.0, 0.33]),
@@ -367,7 +371,7 @@ fn draw_config(random: &mut StdRng, reconfigures: bool, sessions: Sessions) -> C
 }
 
 fn draw_settings(random: &mut StdRng, config: &Config) -> Settings {
-    let mut settings = Settings::new(config, one_of(random, [1, 2, 3]), Provider::default());
+    let mut settings = Settings::new(config, one_of(random, [1, 2, 4]), Provider::default());
     (settings.health.heartbeat_ms, settings.health.unit_ms) = (50, 300);
     settings.health.leader_timeout_ms = one_of(random, [300, 300, 300, 5_000]);
     // The checks of these modes assume that every session has the timeout of the plan.

@@ -427,7 +427,7 @@ fn close_session_of_a_departed_client_is_processed_despite_throttling() {
         assert!(!world.reactors[0].can_resume(client.number, 9), "it is held back");
         world.reactors[0].left(client.number);
         assert!(world.reactors[0].can_resume(client.number, 9));
-        world.turn(0, Some((client.number, &[])));
+        world.offer(client, &[]);
         world.settle();
         assert!(
             world.shared.read(|tree| tree.get("/lock").is_none() && tree.sessions().is_empty()),

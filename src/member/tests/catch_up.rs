@@ -214,6 +214,7 @@ fn a_catch_up_ends_before_its_silence_makes_the_client_disconnect() {
 #[test]
 fn bounded_large_missed_events_wait_for_the_pool_of_replies() {
     let (mut world, writer, _, since) = start(4 << 20);
+    world.reactors[0].make_replies_differ();
     let crowd = Vec::from_iter((0..100).map(|_| world.connect(0)));
     world.create(writer, 1, &format!("/a/{}", "x".repeat(500_000)), 0);
     world.settle();

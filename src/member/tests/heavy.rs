@@ -78,6 +78,13 @@ impl World {
         turn.flush
     }
 
+    /// Runs the iterations that the reactor asks for.
+    pub(super) fn finish_steps(&mut self) {
+        while self.reactors[0].needs_step() {
+            self.turn(0, None);
+        }
+    }
+
     /// Two checks of the limits, between which no client makes progress.
     fn stall(&mut self) {
         let mut turn = Turn::default();
@@ -99,7 +106,7 @@ fn bounded_unread_replies_of_a_crowd_fit_the_pool_and_the_crowd_pays() {
     let multi_read = request(1, OpCode::MULTI_READ, &multi(OpCode::GET_DATA, parts));
     for requests in [read.repeat(8), [&write[..], &read.repeat(31), &write].concat(), multi_read.repeat(2)] {
         let (mut world, a) = with_a_node_of(1_000_000);
-        world.reactors[0].share_limits(1, SMALL_MEMORY);
+        super::slow_clients::with_little_memory(&mut world.reactors[0]);
         let stalled = crowd(&mut world, 60);
         for round in 0..2 {
             for client in &stalled {
@@ -121,6 +128,7 @@ fn bounded_unread_replies_of_a_crowd_fit_the_pool_and_the_crowd_pays() {
 #[test]
 fn a_crowd_that_reads_gets_all_its_large_replies() {
     let (mut world, _) = with_a_node_of(1_000_000);
+    world.reactors[0].make_replies_differ();
     let (clients, mut replies) = (crowd(&mut world, 50), 0);
     clients.iter().for_each(|client| _ = world.offer(*client, &read_of(OpCode::GET_DATA, "/a").repeat(2)));
     for _ in 0..10 {
@@ -192,8 +200,9 @@ fn bounded_events_for_a_crowd_that_does_not_read_close_the_crowd() {
         world.send(*client, 1, OpCode::ADD_WATCH, &PathModeRequest { path: Some("/".into()), mode: 1 });
     }
     for _ in 0..20 {
-        world.set(a, 4, &path, b"");
+        world.offer(a, &write_of(&path, 0));
         world.settle();
+        world.finish_steps();
         stalled.iter().for_each(|client| _ = world.reactors[0].sent(client.number, 0, || 0));
         assert!(xids(&world.take(good)).contains(&-1) && !world.take(a).is_empty());
         assert!(world.unsent(&stalled) < 2 * POOL_BYTES);
@@ -249,14 +258,13 @@ fn bounded_a_turn_ends_after_its_work_however_small_the_replies() {
         assert!(turns >= 2);
     }
     let b = world.connect(0);
-    world.turn(0, Some((b.number, &read_of(OpCode::EXISTS, "/a").repeat(100))));
-    assert!(world.take(b).len() == 100 && !world.reactors[0].is_heavy(b.number, || 0));
+    world.turn(0, Some((b.number, &read_of(OpCode::EXISTS, "/a").repeat(20))));
+    assert!(world.take(b).len() == 20 && !world.reactors[0].is_heavy(b.number, || 0));
 }
 
 #[test]
 fn bounded_a_connection_gets_a_short_turn_until_it_is_known_to_be_heavy() {
     let (mut world, _) = with_a_node_of(0);
-    world.reactors[0].is_scheduled = true;
     let (a, read) = (world.connect(0), read_of(OpCode::EXISTS, "/a"));
     world.turn(0, Some((a.number, &read.repeat(10))));
     assert!(world.take(a).len() == 10 && !world.reactors[0].is_heavy(a.number, || 0));
@@ -289,7 +297,6 @@ fn with_watchers() -> (World, Client, String, Vec<Client>) {
         world.send(*client, 1, OpCode::ADD_WATCH, &PathModeRequest { path: Some(path.as_str().into()), mode: 0 });
         world.take(*client);
     }
-    world.reactors[0].is_scheduled = true;
     (world, a, path, watchers)
 }
 
@@ -353,6 +360,7 @@ fn bounded_an_ordinary_write_waits_for_few_expensive_ones() {
     let checks = request(1, OpCode::MULTI, &multi(OpCode::CHECK, checks));
     for (heavy, most) in [(checks, 3), (write_of("/a", 1_000_000), WRITE_WORK_MAX / 1_000_000 + 1)] {
         let (mut world, a) = with_a_node_of(0);
+        world.reactors[0].make_replies_differ();
         let (clients, mut replies) = (crowd(&mut world, 12), 0);
         clients.iter().for_each(|client| assert_eq!(world.offer(*client, &heavy), heavy.len()));
         assert_eq!(world.outstanding(), most);
@@ -447,4 +455,21 @@ fn bounded_the_text_of_a_quota_is_short_because_every_write_below_it_parses_it()
     world.settle();
     let errors: Vec<_> = world.take(a).iter().map(|reply| reply.err).collect();
     assert_eq!(errors[2..], [ErrorCode::OK, ErrorCode::BAD_ARGUMENTS, ErrorCode::BAD_ARGUMENTS]);
+}
+
+#[test]
+fn the_released_entry_points_leave_nothing_for_another_iteration() {
+    let (mut world, writer) = with_a_node_of(0);
+    let watchers = crowd(&mut world, 200);
+    watchers.iter().for_each(|client| world.get(*client, 1, "/a", true));
+    world.set(writer, 3, "/a", b"");
+    world.fsync();
+
+    let mut turn = Turn::default();
+    world.reactors[0].deliver(&world.shared.tree.borrow(), world.shared.take_deliveries(0), 0, 0, &mut turn);
+    assert!(watchers.iter().all(|client| turn.flush.contains(&client.number)));
+
+    let reads = read_of(OpCode::EXISTS, "/a").repeat(300);
+    world.reactors[0].receive(&world.shared.tree.borrow(), writer.number, &reads, 0, 0, &mut turn);
+    assert_eq!(world.take(writer).len(), 301);
 }

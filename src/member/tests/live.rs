@@ -28,7 +28,7 @@ impl World {
         self.reactors[0].resume_paced(self.now_ms, &mut turn);
         for number in turn.flush {
             assert!(self.reactors[0].can_resume(number, 0));
-            self.turn(0, Some((number, &[])));
+            self.offer(Client { reactor: 0, number }, &[]);
         }
     }
 

@@ -16,7 +16,9 @@ fn with_a_large_parent(size: usize, shares: bool) -> (World, Client) {
         world.take(writer);
     }
 
-    world.reactors[0].is_scheduled = shares;
+    if !shares {
+        world.reactors[0].make_replies_differ();
+    }
     (world, writer)
 }
 

@@ -45,9 +45,14 @@ fn with_readers(configure: impl FnOnce(&mut Reactor)) -> (World, Vec<Client>) {
     (world, readers)
 }
 
+pub(super) fn with_little_memory(reactor: &mut Reactor) {
+    reactor.share_limits(1, SMALL_MEMORY);
+    reactor.make_replies_differ();
+}
+
 #[test]
 fn readers_of_one_znode_do_not_wait_for_each_other() {
-    let (mut world, readers) = with_readers(|reactor| reactor.is_scheduled = true);
+    let (mut world, readers) = with_readers(|_| {});
     assert!(readers.iter().all(|client| read(&mut world, *client, 1) == 1));
     for client in readers {
         assert_eq!(read(&mut world, client, usize::MAX), 1_000_091);
@@ -57,7 +62,7 @@ fn readers_of_one_znode_do_not_wait_for_each_other() {
 
 #[test]
 fn clients_that_read_nothing_stay_and_block_nobody_while_there_is_memory() {
-    let (mut world, readers) = with_readers(|_| {});
+    let (mut world, readers) = with_readers(Reactor::make_replies_differ);
     for _ in 0..=STALL_MS / SWEEP_MS + 2 {
         wait(&mut world, SWEEP_MS);
         readers.iter().for_each(|client| _ = read(&mut world, *client, 0));
@@ -67,7 +72,7 @@ fn clients_that_read_nothing_stay_and_block_nobody_while_there_is_memory() {
 
 #[test]
 fn bounded_without_memory_only_the_client_that_reads_nothing_is_closed() {
-    let (mut world, readers) = with_readers(|reactor| reactor.share_limits(1, SMALL_MEMORY));
+    let (mut world, readers) = with_readers(with_little_memory);
     for round in 1..=6 {
         wait(&mut world, TIMEOUT / 2);
         readers.iter().for_each(|client| _ = world.offer(*client, &ping()));

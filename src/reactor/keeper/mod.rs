@@ -7,7 +7,6 @@
 mod accounting;
 mod errors;
 mod framing;
-pub(crate) mod fuzz;
 mod huge_replies;
 mod reply;
 

@@ -5,10 +5,10 @@ use super::libraries::{Library, Traffic};
 use super::workload::PENDING_MAX;
 use super::{Client, Write};
 use crate::simulation::coverage::Situation;
-use crate::simulation::mild::Harm;
+use crate::simulation::mild::{Harm, WRITER};
 use crate::simulation::world::{Event, World};
-use crate::wire::proto::ErrorCode;
 use crate::wire::proto::txn::CreateKind;
+use crate::wire::proto::{ErrorCode, OpCode};
 use bytes::Bytes;
 use std::fmt::{Arguments, Display, Formatter};
 
@@ -19,6 +19,7 @@ const IDLE_POLL_MS: i64 = 500;
 const ROUND_PAUSE_MS: i64 = 1_000;
 /// A dead client's lock is free within so many session timeouts.
 const LOCK_TIMEOUTS_MAX: i64 = 3;
+const LARGE_VALUE_BYTES: usize = 50_000;
 
 /// The results that follow from the data. Any other is a failure.
 const RESULTS: [ErrorCode; 6] = [
@@ -205,9 +206,22 @@ impl World {
             && next_request_at <= self.now
             && client.pending.len() < PENDING_MAX
         {
+            if self.plan.mild.as_ref().is_some_and(|mild| mild.has_large_value) && self.chance(0.1) {
+                self.use_large_value(c);
+            }
+
             let count = if self.chance(0.15) { 3 } else { 1 };
             (0..count).for_each(|_| self.send_request(c));
             self.application(c).next_request_at = self.now + self.range(1, pause_max_ms);
+        }
+    }
+
+    fn use_large_value(&mut self, c: usize) {
+        let path = lock_path(WRITER);
+        if c == WRITER {
+            self.write(c, Write::Set { path, data: vec![self.now as u8; LARGE_VALUE_BYTES].into(), version: -1 });
+        } else {
+            self.read(c, OpCode::GET_DATA, path, true);
         }
     }
 

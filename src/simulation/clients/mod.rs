@@ -77,6 +77,24 @@ pub struct Connection {
 }
 
 impl Connection {
+    pub fn is_readable(&self, now: i64) -> bool {
+        self.to_server.front().is_some_and(|(at, _)| *at <= now)
+    }
+
+    /// One read of the server: the requests that have arrived, until they exceed `bytes_max`, or the client's close.
+    pub fn read(&mut self, now: i64, bytes_max: usize) -> Option<ToServer> {
+        let (_, mut first) = self.to_server.pop_front_if(|(at, _)| *at <= now)?;
+
+        while let ToServer::Bytes(bytes) = &mut first
+            && bytes.len() < bytes_max
+            && self.first_unread().is_some_and(|at| at <= now)
+            && let Some((_, ToServer::Bytes(more))) = self.to_server.pop_front()
+        {
+            bytes.extend(more);
+        }
+        Some(first)
+    }
+
     /// When the oldest request arrived that the server has not read.
     pub fn first_unread(&self) -> Option<i64> {
         self.to_server.front().filter(|(_, message)| matches!(message, ToServer::Bytes(_))).map(|(at, _)| *at)

@@ -208,9 +208,7 @@ impl World {
             member,
             membership,
             shared: Shared::new(loaded.tree, reactors),
-            reactors: (0..reactors)
-                .map(|id| ReactorThread::new(id, settings.clone(), &self.plan.linearizable))
-                .collect(),
+            reactors: (0..reactors).map(|id| ReactorThread::new(id, settings.clone(), &self.plan)).collect(),
             disk: DiskThreads::new(storage.open_log(self.plan.log, self.random.random(), started.unsaved)),
             purge: None,
             outputs: Vec::new(),

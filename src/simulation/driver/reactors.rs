@@ -6,10 +6,12 @@ use crate::member::{Input, LockTimes, Mode, SharedTree};
 use crate::reactor::{self, Delivery, Item, Linearizable, Number, Reactor, Turn, Wanted};
 use crate::simulation::clients::{ToClient, ToServer, address};
 use crate::simulation::coverage::{Fault, Situation};
+use crate::simulation::plan::Plan;
 use crate::simulation::world::World;
 use crate::state::tree::Tree;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 
 #[derive(Default)]
@@ -102,9 +104,10 @@ pub struct ReactorThread {
 }
 
 impl ReactorThread {
-    pub fn new(id: u16, settings: Arc<reactor::Settings>, linearizable: &[String]) -> Self {
+    pub fn new(id: u16, settings: Arc<reactor::Settings>, plan: &Plan) -> Self {
         let mut reactor = Reactor::new(id, settings);
-        reactor.linearizable = Linearizable::new(linearizable);
+        reactor.linearizable = Linearizable::new(&plan.linearizable);
+        reactor.share_limits(plan.settings.reactors.into(), plan.memory_bytes);
         reactor.keeper = Some(Default::default());
         ReactorThread {
             reactor,
@@ -117,6 +120,18 @@ impl ReactorThread {
             paused_until: 0,
         }
     }
+}
+
+/// Writes a connection's output to a socket that accepts all of it.
+fn take_output(reactor: &mut Reactor, number: Number, now_ms: i64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let Ok(count) = reactor.write_output(number, |parts| {
+        parts.iter().for_each(|part| bytes.extend_from_slice(part));
+        Ok::<_, Infallible>(parts.iter().map(|part| part.len()).sum())
+    });
+
+    reactor.sent(number, count, || now_ms);
+    bytes
 }
 
 impl Process {
@@ -141,35 +156,67 @@ impl World {
         }
     }
 
-    /// Reads what has arrived on a client connection.
+    /// The task of a client connection: resumes its waiting requests, or reads for as long as the reactor wants input.
     pub(super) fn receive_from_client(&mut self, p: &mut Process, id: u64) -> Result<(), Death> {
         let now_ms = self.clock(p.n);
-        while let Some(connection) = self.connections.get_mut(&id).filter(|connection| !connection.is_closed)
-            && let Some((_, message)) = connection.to_server.pop_front_if(|(at, _)| *at <= self.now)
-        {
-            let (reactor, thread) = (connection.reactor, &mut p.reactors[usize::from(connection.reactor)]);
+        while let Some(connection) = self.connections.get_mut(&id).filter(|connection| !connection.is_closed) {
+            let reactor = connection.reactor;
+            let thread = &mut p.reactors[usize::from(reactor)];
             let number = *connection.number.get_or_insert_with(|| {
                 let number = thread.reactor.open(address(connection.client), now_ms);
                 thread.connections.insert(number, id);
                 number
             });
-            match message {
-                ToServer::Bytes(bytes) => {
-                    self.check().input(p.n, id);
-                    let session = thread.reactor.connection(number).and_then(reactor::Connection::session);
-                    self.say(p.n, format_args!("reads {} bytes of connection {id}", bytes.len()));
-                    // The reactor takes its deliveries first, and reads nothing from a connection that they close.
-                    let is_closed = p.shared.mailbox(reactor).has(|item| match item {
-                        Item::Close { number: closed } => *closed == number,
-                        _ => matches!(item, Item::CloseAll),
-                    });
-                    self.check().client_input(p, session.filter(|_| !is_closed));
-                    self.turn(p, reactor, Some((number, &bytes)))?;
-                }
-                ToServer::Fin => self.close_connection(p, reactor, number)?,
+
+            if thread.reactor.can_resume(number, p.member.outstanding()) {
+                self.reach(Situation::RequestsResumed);
+                return self.turn(p, reactor, Some((number, &[])));
+            }
+            if !thread.reactor.wants_input(number, p.member.outstanding()) {
+                break;
+            }
+
+            match connection.read(self.now, thread.reactor.read_max(number)) {
+                Some(ToServer::Bytes(bytes)) => self.pass_input(p, id, reactor, (number, &bytes))?,
+                Some(ToServer::Fin) => self.close_connection(p, reactor, number)?,
+                None => break,
             }
         }
         Ok(())
+    }
+
+    fn pass_input(&mut self, p: &mut Process, id: u64, reactor: u16, input: (Number, &[u8])) -> Result<(), Death> {
+        let (number, bytes) = input;
+        self.check().input(p.n, id);
+        self.say(p.n, format_args!("reads {} bytes of connection {id}", bytes.len()));
+
+        // The reactor takes its deliveries first, and reads nothing from a connection that they close.
+        let is_closed = p.shared.mailbox(reactor).has(|item| match item {
+            Item::Close { number: closed } => *closed == number,
+            _ => matches!(item, Item::CloseAll),
+        });
+        let connection = p.reactors[usize::from(reactor)].reactor.connection(number);
+        let session = connection.and_then(reactor::Connection::session).filter(|_| !is_closed);
+        self.check().client_input(p, session);
+
+        self.turn(p, reactor, Some(input))
+    }
+
+    /// Schedules what an iteration has left to do. As in the server, only the `named` connections are looked at.
+    fn schedule_rest(&mut self, p: &mut Process, id: u16, named: impl Iterator<Item = Number>) {
+        let ReactorThread { reactor, connections, .. } = &p.reactors[usize::from(id)];
+        let load = p.member.outstanding();
+
+        for (number, key) in named.filter_map(|number| Some((number, *connections.get(&number)?))) {
+            let is_readable = self.connections.get(&key).is_some_and(|connection| connection.is_readable(self.now));
+            if reactor.can_resume(number, load) || is_readable && reactor.wants_input(number, load) {
+                self.later(p.n, 0, 1, Task::Receive(key));
+            }
+        }
+
+        if reactor.needs_step() {
+            self.wake(p, id);
+        }
     }
 
     /// One turn of a reactor's event loop.
@@ -226,15 +273,22 @@ impl World {
             self.later(p.n, interval_ms, 0, Task::Turn(id));
         }
         mailbox.is_watching.set(!reactor.watches().is_empty());
-        turn.flush.sort_unstable();
-        for number in turn.flush.drain(..) {
+        // A closing connection may still have events in the reactor's send queue.
+        let mut flushed = std::mem::take(&mut turn.flush);
+        flushed.extend(&turn.close);
+        flushed.sort_unstable();
+        flushed.dedup();
+        for &number in &flushed {
             if !reactor.may_send(number, || now_ms) {
                 self.reach(Situation::OutputWithheld);
                 continue;
             }
-            let bytes = reactor.output(number).map(|output| output.waiting().to_vec()).unwrap_or_default();
+            if reactor.connection(number).is_some_and(reactor::Connection::has_shared_reply) {
+                self.reach(Situation::SharedReply);
+            }
+
+            let bytes = take_output(reactor, number, now_ms);
             if !bytes.is_empty() {
-                reactor.sent(number, bytes.len(), || now_ms);
                 sent.push((connections[&number], bytes));
             }
         }
@@ -253,6 +307,8 @@ impl World {
                 self.check().held(p, *connection);
             }
         }
+
+        self.schedule_rest(p, id, flushed.into_iter().chain(input.map(|(number, _)| number)));
         close
     }
 
@@ -274,8 +330,17 @@ impl World {
 
     fn close_connection(&mut self, p: &mut Process, id: u16, number: Number) -> Result<(), Death> {
         let thread = &mut p.reactors[usize::from(id)];
-        let Some(connection) = thread.connections.remove(&number) else { return Ok(()) };
+        let Some(&connection) = thread.connections.get(&number) else { return Ok(()) };
         self.send_to_client(connection, ToClient::Fin);
+
+        // The writes that the client has already sent are still processed.
+        thread.reactor.left(number);
+        while p.reactors[usize::from(id)].reactor.can_resume(number, p.member.outstanding()) {
+            self.turn(p, id, Some((number, &[])))?;
+        }
+
+        let thread = &mut p.reactors[usize::from(id)];
+        thread.connections.remove(&number);
         let Some(session) = thread.reactor.closed(number) else { return Ok(()) };
         let connection = thread.reactor.key(number);
         self.step(p, Input::ClientClosed { session, connection })

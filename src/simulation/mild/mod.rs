@@ -8,7 +8,7 @@ mod plan;
 mod trouble;
 
 pub use harms::{Harm, Harms};
-pub use plan::{MildPlan, draw};
+pub use plan::{MildPlan, WRITER, draw};
 
 use super::coverage::Situation;
 use super::phases::{RECOVERY_MS, Run, Stuck};

@@ -44,6 +44,8 @@ pub struct MildPlan {
     request_slack_ms: i64,
     /// What trouble may add to a round trip before it takes half of `syncLimit`.
     link_slack_ms: i64,
+    /// Clients also write and read a value that is large enough for its replies to be shared.
+    pub has_large_value: bool,
     pub habits: Vec<Habits>,
     pub(super) interruptions: Vec<Interruption>,
     pub(super) slowdowns: Vec<Slowdown>,
@@ -77,7 +79,7 @@ pub fn draw(random: &mut StdRng) -> Plan {
     let voters = one_of(random, [3, 3, 3, 5]);
     let observers = one_of(random, [0, 0, 0, 1, 1, 2]);
     let servers = voters + observers;
-    let mut settings = Settings::new(&config, one_of(random, [1, 2]), Provider::default());
+    let mut settings = Settings::new(&config, one_of(random, [1, 2, 4, 4]), Provider::default());
     settings.observer_masters = observers > 0 && random.random_bool(0.4);
 
     let mut plan = Plan {
@@ -133,6 +135,7 @@ fn draw_surroundings(plan: &Plan, random: &mut StdRng) -> MildPlan {
         round_trip_ms,
         request_slack_ms: request_max_ms - round_trips * round_trip_ms,
         link_slack_ms: plan.settings.times.sync_ms / 2 - JITTER_MS - round_trip_ms,
+        has_large_value: slowdowns.is_empty() && random.random_bool(0.3),
         habits: (0..plan.clients).map(|c| draw_habits(plan, c, random)).collect(),
         interruptions,
         slowdowns,

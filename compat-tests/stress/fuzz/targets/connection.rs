@@ -4,10 +4,8 @@
 use libfuzzer_sys::fuzz_target;
 use oxkeeper::auth::Policy;
 use oxkeeper::auth::sasl::{Logins, Mechanism};
-use oxkeeper::engine::{Engine, Prepared, Request, Rules, SessionTable};
-use oxkeeper::proto::OpCode;
-use oxkeeper::proto::txn::TxnRecord;
-use oxkeeper::reactor::{Delivery, Item, Reactor, Settings, Turn, Wanted, put_write_reply};
+use oxkeeper::engine::{Engine, Rules, SessionTable};
+use oxkeeper::reactor::{Reactor, Settings};
 use oxkeeper::throttle::{LargeRequests, RequestThrottle};
 use oxkeeper::tree::{OwnerRules, Tree};
 use std::sync::Arc;
@@ -33,7 +31,7 @@ fuzz_target!(|bytes: &[u8]| {
         reconfig: false,
         member: None,
     };
-    let mut engine = Engine::new(rules, SessionTable::new(1000, 1 << 56), &tree);
+    let engine = Engine::new(rules, SessionTable::new(1000, 1 << 56), &tree);
     let settings = Arc::new(Settings {
         policy,
         eager_acl_check: true,
@@ -59,50 +57,12 @@ fuzz_target!(|bytes: &[u8]| {
         provider: oxkeeper::metrics::Provider::Prometheus,
         is_word: oxkeeper::admin::four_letter::is_word,
     });
-    let mut reactor = Reactor::new(0, settings);
-    let number = reactor.open("127.0.0.1:1".parse().expect("an address"), 0);
     let (first, rest) = match bytes.split_first() {
         // Most inputs begin behind a good handshake.
         Some((kind, rest)) if kind % 4 != 0 => (&CONNECT[..], rest),
         _ => (&bytes[..0], bytes),
     };
-    for piece in std::iter::once(first).chain(rest.chunks(97)) {
-        let mut turn = Turn::default();
-        reactor.receive(&tree, number, piece, 0, 0, &mut turn);
-        while !turn.submissions.is_empty() {
-            let mut delivery = Delivery::default();
-            for submission in std::mem::take(&mut turn.submissions) {
-                match submission.what {
-                    Wanted::NewSession { timeout_ms } => {
-                        let session = engine.sessions.next_id();
-                        let touch = engine.sessions.track(session, timeout_ms, 0);
-                        delivery.items.push(Item::SessionOpened { number, session, timeout_ms, touch, behind: false });
-                    }
-                    Wanted::Resume { .. } => delivery.items.push(Item::SessionRefused { number }),
-                    Wanted::Write { session, xid, op, body, identities, .. } => {
-                        let request =
-                            Request { session, xid, op, body: &body, identities: &identities, time_ms: 1, field_max: 1 << 17 };
-                        let mut out = Vec::new();
-                        let start = delivery.bytes.len();
-                        if let Prepared::Logged(zxid) = engine.prepare(&tree, &request, &mut out) {
-                            let record = TxnRecord::decode(&out).expect("prepare writes records");
-                            let outcome = tree.apply(&record.header, &record.txn, None);
-                            engine.applied(zxid);
-                            if let Some(digest) = record.digest {
-                                assert_eq!(digest.tree_digest as u64, tree.digest());
-                            }
-                            put_write_reply(&mut delivery.bytes, xid, zxid, op, &outcome);
-                        }
-                        let (bytes, close) = (start..delivery.bytes.len(), op == OpCode::CLOSE_SESSION);
-                        delivery.items.push(Item::Written { number, bytes, xid, zxid: tree.zxid(), close });
-                    }
-                }
-            }
-            reactor.deliver(&tree, [delivery], 0, 0, &mut turn);
-        }
-        if let Some(output) = reactor.output(number) {
-            output.clear();
-        }
-    }
+    let pieces = Vec::from_iter(std::iter::once(first).chain(rest.chunks(97)));
+    oxkeeper::fuzz_connection(Reactor::new(0, settings), engine, &mut tree, &pieces);
     assert_eq!(tree.digest(), tree.digest_from_scratch());
 });

@@ -78,6 +78,9 @@ impl World {
     fn call(&mut self, client: Client, call: Call) -> Reply {
         self.post(client, 1, call);
         self.settle();
+        while self.reactors[client.reactor].can_resume(client.number, 0) {
+            self.turn(client.reactor, Some((client.number, &[])));
+        }
         self.replies(client).pop().expect("no reply")
     }
 

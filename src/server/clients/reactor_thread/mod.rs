@@ -209,7 +209,6 @@ pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) 
     let mut reactor = Reactor::new(id as u16, live.settings.clone());
     reactor.configure(&live);
     reactor.share_limits(shared.driver.mailboxes.len(), Memory::of_this_process().limit);
-    reactor.is_scheduled = true;
     reactor.limit_hits = shared.driver.closes.limit_hits.clone();
     reactor.linearizable = shared.linearizable.clone();
     reactor.keeper = shared.keeper.clone();

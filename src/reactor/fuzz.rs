@@ -1,21 +1,27 @@
-//! The body of the fuzz target `keeper`: one connection in Keeper's dialect, through a reactor, an engine and a tree.
+//! The body of the fuzz targets `connection` and `keeper`: one connection through a reactor, an engine and a tree.
 
-use super::{Extensions, put_reply};
-use crate::reactor::{Delivery, Item, Reactor, ReadRequest, Turn, Wanted, put_write_reply};
+use super::keeper::{Extensions, put_reply};
+use crate::reactor::{Delivery, Item, Number, Reactor, ReadRequest, Turn, Wanted, put_write_reply};
 use crate::state::engine::{Engine, Prepared, Request};
 use crate::state::tree::{Outcome, Tree};
 use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{ErrorCode, OpCode, keeper};
+use std::convert::Infallible;
+
+/// Like [`run`], with Keeper's dialect on offer.
+pub fn run_with_keeper(mut reactor: Reactor, engine: Engine, tree: &mut Tree, pieces: &[&[u8]]) -> Vec<u8> {
+    reactor.keeper = Some(Extensions::default());
+    reactor.answers_oversize = true;
+    run(reactor, engine, tree, pieces)
+}
 
 /// Opens one connection, sends it the pieces in order, and returns its output. All writes of a piece are prepared
 /// before the first is applied, so they see each other as outstanding changes.
 pub fn run(mut reactor: Reactor, mut engine: Engine, tree: &mut Tree, pieces: &[&[u8]]) -> Vec<u8> {
-    reactor.keeper = Some(Extensions::default());
-    reactor.answers_oversize = true;
     let (number, settings) = (reactor.open(([127, 0, 0, 1], 1).into(), 0), reactor.settings.clone());
     let (field_max, mut turn, mut sent) = (settings.field_max, Turn::default(), Vec::new());
     for piece in pieces {
-        reactor.receive(tree, number, piece, 0, 0, &mut turn);
+        iterate(&mut reactor, tree, Vec::new(), (number, piece), &mut turn);
         while !turn.submissions.is_empty() {
             let (mut delivery, mut prepared) = (Delivery::default(), Vec::new());
             for submission in &turn.submissions {
@@ -49,15 +55,28 @@ pub fn run(mut reactor: Reactor, mut engine: Engine, tree: &mut Tree, pieces: &[
                 delivery.written(number, &reply, write.xid, tree.zxid(), write.op == OpCode::CLOSE_SESSION);
             }
             turn.submissions.clear();
-            reactor.deliver(tree, [delivery], 0, 0, &mut turn);
+            iterate(&mut reactor, tree, vec![delivery], (number, &[]), &mut turn);
         }
         // A socket may accept only a part of the output.
-        let output = reactor.output(number).expect("it is never removed").waiting();
-        let count = output.len() / 2;
-        sent.extend_from_slice(&output[..count]);
+        let Ok(count) = reactor.write_output(number, |parts| {
+            let offered = parts.concat();
+            sent.extend_from_slice(&offered[..offered.len() / 2]);
+            Ok::<_, Infallible>(offered.len() / 2)
+        });
         reactor.sent(number, count, || 0);
     }
     [&sent, reactor.output(number).expect("it is never removed").waiting()].concat()
+}
+
+/// Runs one iteration, and the further ones that the reactor asks for.
+fn iterate(reactor: &mut Reactor, tree: &Tree, deliveries: Vec<Delivery>, input: (Number, &[u8]), turn: &mut Turn) {
+    let (number, _) = input;
+    reactor.run(tree, deliveries, Some(input), 0, 0, turn);
+
+    while reactor.needs_step() || reactor.can_resume(number, 0) {
+        let resumed = reactor.can_resume(number, 0).then_some((number, &[][..]));
+        reactor.run(tree, Vec::new(), resumed, 0, 0, turn);
+    }
 }
 
 fn apply(tree: &mut Tree, request: &Request<'_>, encoded: &[u8], delivery: &mut Delivery) -> Vec<u8> {
