@@ -101,6 +101,7 @@ mutants! {
     RivalWritesIgnored = "a majority drops the writes that a member has taken on its own (R1)",
     GenerationIgnored = "a member does not give way to a choice that has been served (R2)",
     ForgottenChoiceWins = "a member gives way to a choice although it has served since the command (R3)",
+    LeadersClientsFirst = "mild: the writes of a leader's own clients overtake those that its learners forward",
 }
 
 #[cfg(any(test, feature = "simulation"))]

@@ -1,20 +1,33 @@
-//! The requests that wait for room in the window. Each client connection and each learner has its own queue, and the
-//! queues take turns, so a flood delays mainly its own source. Must not depend on `Member`.
+//! The requests that wait for room in the window. They leave in the order of their arrival, so a wait does not depend on
+//! how clients are spread over the members. Only the small write of an otherwise quiet source may overtake a flood. Must
+//! not depend on `Member`.
 
 use super::Window;
 use crate::consensus::zab::{LinkId, Packet, kind};
 use crate::member::propose::RECORD_OVERHEAD;
+use crate::mutant::{self, Mutant};
 use crate::reactor::{Submission, Wanted};
 use crate::state::engine::ConnectionKey;
 use crate::wire::proto::OpCode;
 use crate::wire::proto::session::SessionId;
 use std::collections::{BTreeMap, VecDeque};
 
+/// The largest write that may overtake.
+const SMALL_WRITE_BYTES: usize = 4 << 10;
+/// One byte may overtake for so many that wait in order, which bounds the delay of those.
+const BYTES_PER_CREDIT: usize = 16;
+const CREDIT_BYTES_MAX: usize = 16 * SMALL_WRITE_BYTES;
+
 /// A learner's requests keep their order across sessions, because a Java follower relies on that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     Client(ConnectionKey),
     Learner(LinkId),
+}
+
+struct Turn {
+    source: Source,
+    has_overtaken: bool,
 }
 
 enum Request {
@@ -54,14 +67,16 @@ pub(in crate::member) struct Admitted {
 pub(in crate::member) struct Admission {
     pub window: Window,
     queues: BTreeMap<Source, VecDeque<Request>>,
-    /// The sources that have a queue, in the order of their turns.
-    turns: VecDeque<Source>,
+    /// The source of each waiting request, in the order of admission.
+    turns: VecDeque<Turn>,
+    /// The bytes that may still overtake.
+    credit_bytes: usize,
     own_count: usize,
 }
 
 impl Admission {
     pub fn new(window: Window) -> Self {
-        Admission { window, queues: BTreeMap::new(), turns: VecDeque::new(), own_count: 0 }
+        Admission { window, queues: BTreeMap::new(), turns: VecDeque::new(), credit_bytes: 0, own_count: 0 }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -87,9 +102,20 @@ impl Admission {
     }
 
     fn push(&mut self, source: Source, request: Request) {
+        let bytes = match &request {
+            Request::Own(submission, _) => own_bytes(submission),
+            Request::Forwarded(_, packet) => forwarded_bytes(packet),
+        };
         let queue = self.queues.entry(source).or_default();
-        if queue.is_empty() {
-            self.turns.push_back(source);
+        let overtakes = queue.is_empty() && bytes <= SMALL_WRITE_BYTES.min(self.credit_bytes);
+
+        if overtakes || queue.is_empty() && mutant::is(Mutant::LeadersClientsFirst) {
+            self.credit_bytes = self.credit_bytes.saturating_sub(bytes);
+            let place = self.turns.partition_point(|turn| turn.has_overtaken);
+            self.turns.insert(place, Turn { source, has_overtaken: true });
+        } else {
+            self.credit_bytes = CREDIT_BYTES_MAX.min(self.credit_bytes + bytes / BYTES_PER_CREDIT);
+            self.turns.push_back(Turn { source, has_overtaken: false });
         }
         queue.push_back(request);
     }
@@ -137,14 +163,17 @@ impl Admission {
             }
         }
         if queue.is_empty() {
-            self.forget(link);
+            self.queues.remove(&Source::Learner(link));
         }
+
+        let mut spent_turns = 0..=last;
+        self.turns.retain(|turn| turn.source != Source::Learner(link) || spent_turns.next().is_none());
     }
 
-    /// Takes requests in turns, for as long as the window meets the condition.
+    /// Takes requests in their order, for as long as the window meets the condition.
     pub fn take_while(&mut self, condition: impl Fn(&Window) -> bool) -> Admitted {
         let mut admitted = Admitted::default();
-        while let Some(source) = self.turns.pop_front_if(|_| condition(&self.window)) {
+        while let Some(Turn { source, .. }) = self.turns.pop_front_if(|_| condition(&self.window)) {
             let queue = self.queues.get_mut(&source).expect("a source with a turn has a queue");
             match queue.pop_front().expect("empty queues are removed") {
                 Request::Own(submission, since_us) => {
@@ -161,8 +190,6 @@ impl Admission {
 
             if queue.is_empty() {
                 self.queues.remove(&source);
-            } else {
-                self.turns.push_back(source);
             }
         }
         admitted
@@ -171,7 +198,7 @@ impl Admission {
     /// Takes the requests of this server's clients.
     pub fn take_own(&mut self) -> Vec<Submission> {
         self.own_count = 0;
-        self.turns.retain(|source| matches!(source, Source::Learner(_)));
+        self.turns.retain(|turn| matches!(turn.source, Source::Learner(_)));
 
         let queues = self.queues.extract_if(.., |source, _| matches!(source, Source::Client(_)));
         let requests = queues.flat_map(|(_, queue)| queue);
@@ -181,7 +208,7 @@ impl Admission {
     /// Drops the requests of a closed link, like those that were still in its socket.
     pub fn forget(&mut self, link: LinkId) {
         self.queues.remove(&Source::Learner(link));
-        self.turns.retain(|source| *source != Source::Learner(link));
+        self.turns.retain(|turn| turn.source != Source::Learner(link));
     }
 
     /// The sessions whose creation this learner waits for.

@@ -23,7 +23,28 @@ fn a_bystanders_write_does_not_wait_for_a_whole_flood() {
     let (mut world, bystander) = flooded_leader();
     world.create(bystander, 9, "/a", 0);
     world.answer_pings(2);
-    assert_eq!(proposed(&world), [1, 2, 9, 3]);
+    assert_eq!(proposed(&world), [1, 9, 2, 3]);
+}
+
+#[test]
+fn the_writers_of_a_follower_wait_no_longer_than_those_of_the_leader() {
+    // The small writes of the leader's clients have credit to overtake, but only for a sixteenth of all bytes.
+    for (bytes, overtaking) in [(10_000, 0), (1_000, 1)] {
+        let mut world = World::leader();
+        let writers = [(); 20].map(|()| world.connect_with_quorum());
+        world.set(writers[0], 1, "/", &[0; 70_000]);
+
+        let data = vec![0; bytes];
+        let write = SetDataRequest { path: Some("/".into()), data: Some(&data), version: -1 };
+        for session in 1..=20 {
+            world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(session, 2, OpCode::SET_DATA, &write));
+        }
+        writers[..10].iter().for_each(|writer| world.set(*writer, 3, "/", &data));
+
+        let left = std::cell::Cell::new(20);
+        let first = world.leading().admission.take_while(|_| left.replace(left.get() - 1) > 0);
+        assert_eq!((first.own.len(), first.forwarded[&2].len()), (overtaking, 20 - overtaking));
+    }
 }
 
 #[test]

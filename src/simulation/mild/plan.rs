@@ -10,11 +10,14 @@ use crate::telemetry::metrics::Provider;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use std::fmt::Write;
+use std::ops::Range;
 
-/// The client that sends the bursts.
+/// The client that sends the bursts, unless a crowd does.
 pub const WRITER: usize = 0;
 /// The client that dies while it holds a lock.
 pub const MORTAL: usize = 1;
+/// The writers that a crowd has on each server.
+const CROWD_PER_SERVER: usize = 12;
 /// The most that the driver's threads, healthy disks and local links add to a request.
 const JITTER_MS: i64 = 60;
 
@@ -46,6 +49,8 @@ pub struct MildPlan {
     link_slack_ms: i64,
     /// Clients also write and read a value that is large enough for its replies to be shared.
     pub has_large_value: bool,
+    /// The clients that share each burst, with one write at a time each. It may be empty.
+    pub(super) crowd: Range<usize>,
     pub habits: Vec<Habits>,
     pub(super) interruptions: Vec<Interruption>,
     pub(super) slowdowns: Vec<Slowdown>,
@@ -111,11 +116,15 @@ pub fn draw(random: &mut StdRng) -> Plan {
         ..Plan::draw_mixed(FaultMode::Strict, 0, random)
     };
     plan.log.size_limit = None;
-    plan.mild = Some(draw_surroundings(&plan, random));
+
+    let crowd_size = if random.random_bool(0.12) { CROWD_PER_SERVER * servers } else { 0 };
+    let crowd = plan.clients..plan.clients + crowd_size;
+    plan.clients = crowd.end;
+    plan.mild = Some(draw_surroundings(&plan, crowd, random));
     plan
 }
 
-fn draw_surroundings(plan: &Plan, random: &mut StdRng) -> MildPlan {
+fn draw_surroundings(plan: &Plan, crowd: Range<usize>, random: &mut StdRng) -> MildPlan {
     // A write goes to the leader and back, and to a quorum and back. An observer master relays it.
     let round_trips = if plan.settings.observer_masters { 3 } else { 2 };
     let request_max_ms = i64::from(plan.session_timeout_ms) / 4 - JITTER_MS;
@@ -123,6 +132,7 @@ fn draw_surroundings(plan: &Plan, random: &mut StdRng) -> MildPlan {
 
     // A run with few kinds of trouble repeats them, and is easier to read.
     let (interruptions, slowdowns) = match random.random_range(0..10) {
+        0..6 if !crowd.is_empty() => (Vec::new(), vec![Slowdown::NarrowUplink, Slowdown::NarrowLeaderLinks]),
         0..2 => (vec![Interruption::LeaderPause], Vec::new()),
         2..4 => (vec![one_of(random, Interruption::ALL)], Vec::new()),
         4..7 => (Vec::new(), vec![one_of(random, Slowdown::ALL)]),
@@ -136,13 +146,14 @@ fn draw_surroundings(plan: &Plan, random: &mut StdRng) -> MildPlan {
         request_slack_ms: request_max_ms - round_trips * round_trip_ms,
         link_slack_ms: plan.settings.times.sync_ms / 2 - JITTER_MS - round_trip_ms,
         has_large_value: slowdowns.is_empty() && random.random_bool(0.3),
-        habits: (0..plan.clients).map(|c| draw_habits(plan, c, random)).collect(),
+        habits: (0..plan.clients).map(|c| draw_habits(plan, c, crowd.contains(&c), random)).collect(),
+        crowd,
         interruptions,
         slowdowns,
     }
 }
 
-fn draw_habits(plan: &Plan, c: usize, random: &mut StdRng) -> Habits {
+fn draw_habits(plan: &Plan, c: usize, is_in_crowd: bool, random: &mut StdRng) -> Habits {
     let timeout_ms = i64::from(plan.session_timeout_ms);
     // Without the extension, pings reach the leader up to half a tick late. A ping after two thirds of the timeout that is
     // delayed by a quarter has only a twelfth to spare, in Apache ZooKeeper too.
@@ -154,6 +165,7 @@ fn draw_habits(plan: &Plan, c: usize, random: &mut StdRng) -> Habits {
 
     let pause_max_ms = match c {
         WRITER => Some(timeout_ms / 20),
+        _ if is_in_crowd => None,
         _ => one_of(random, [None, Some(timeout_ms), Some(timeout_ms / 8)]),
     };
     // Each server has a client that stays alive.
@@ -172,6 +184,9 @@ pub fn summary(plan: &Plan, mild: &MildPlan) -> String {
 
     if mild.round_trip_ms > 0 {
         _ = write!(line, " sites={}", mild.sites);
+    }
+    if !mild.crowd.is_empty() {
+        _ = write!(line, " writers={}", mild.crowd.len());
     }
     if plan.settings.observer_masters {
         line += " observer-masters";

@@ -191,7 +191,7 @@ fn slow_down(world: &mut World, kind: Slowdown, share: Share<'_>) -> i64 {
     let times = if n == leader && world.plan.stock_servers == 0 { 1 } else { crossings(world, n, share) };
     let wait_max_ms = share.delay_ms(times);
     announce(world, &kind, Some(n), wait_max_ms);
-    narrow(world, bottleneck, wait_max_ms);
+    narrow(world, share.plan, bottleneck, wait_max_ms);
 
     // A short queue means a fast link, and many writes to simulate.
     length_ms.min(8 * wait_max_ms)
@@ -237,13 +237,16 @@ fn slow_disks(world: &mut World, kind: Slowdown, share: Share<'_>) {
 }
 
 /// Limits the bandwidth, and starts a burst whose outstanding writes pass it within `wait_max_ms`.
-fn narrow(world: &mut World, bottleneck: Bottleneck, wait_max_ms: i64) {
+fn narrow(world: &mut World, plan: &MildPlan, bottleneck: Bottleneck, wait_max_ms: i64) {
     let learners = if world.plan.settings.observer_masters { world.plan.voters } else { world.nodes.len() } - 1;
     let copies = if matches!(bottleneck, Bottleneck::Uplink(_)) { learners as i64 } else { 1 };
-    let bytes = if world.chance(0.8) { 6_000 } else { 20_000 };
-    let outstanding_max = world.range(6, 12);
+    let (writers, outstanding_max, bytes) = match plan.crowd.is_empty() {
+        true => (WRITER..WRITER + 1, world.range(6, 12), if world.chance(0.8) { 6_000 } else { 20_000 }),
+        false => (plan.crowd.clone(), 1, if world.chance(0.5) { 2_000 } else { 6_000 }),
+    };
 
-    let link_bytes_per_second = outstanding_max * bytes * 1_000 / wait_max_ms + BACKGROUND_BYTES_PER_SECOND;
+    let outstanding_bytes = writers.len() as i64 * outstanding_max * bytes;
+    let link_bytes_per_second = outstanding_bytes * 1_000 / wait_max_ms + BACKGROUND_BYTES_PER_SECOND;
     let bytes_per_second = copies * link_bytes_per_second;
     world.count(Fault::MildNarrowLink);
     world.delays.bandwidth = Some(Bandwidth { bottleneck, bytes_per_second, wait_max_ms });
@@ -257,14 +260,14 @@ fn narrow(world: &mut World, bottleneck: Bottleneck, wait_max_ms: i64) {
     let writes = format_args!("{outstanding_max} writes of {bytes} bytes outstanding");
     world
         .journal
-        .announce(world.now, format_args!("        {bytes_per_second} bytes/s, client {WRITER} keeps {writes}"));
-    world.application(WRITER).burst = Some(burst);
+        .announce(world.now, format_args!("        {bytes_per_second} bytes/s, clients {writers:?} keep {writes}"));
+    writers.for_each(|c| world.application(c).burst = Some(burst));
 }
 
 fn end_slowdown(world: &mut World) {
     world.delays.lag = None;
     world.delays.bandwidth = None;
-    world.application(WRITER).burst = None;
+    (0..world.clients.len()).for_each(|c| world.application(c).burst = None);
     world.nodes.iter_mut().for_each(|node| node.disk_operation_ms = None);
 
     world.journal.announce(world.now, format_args!("TROUBLE ends: the slowdown"));
