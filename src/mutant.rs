@@ -102,6 +102,7 @@ mutants! {
     GenerationIgnored = "a member does not give way to a choice that has been served (R2)",
     ForgottenChoiceWins = "a member gives way to a choice although it has served since the command (R3)",
     LeadersClientsFirst = "mild: the writes of a leader's own clients overtake those that its learners forward",
+    DialTimeoutFixed = "mild: each attempt to connect to a leader is given up after one second",
 }
 
 #[cfg(any(test, feature = "simulation"))]

@@ -7,10 +7,14 @@ use super::role::{Leaderless, Learning};
 use super::{Disconnect, Output, Port, Settings, SharedTree, observer_delay_ms};
 use crate::consensus::membership::Membership;
 use crate::consensus::zab::{self, Learner, LinkId, ServerId};
+use crate::mutant::{self, Mutant};
 use rand::seq::SliceRandom;
 
 /// The maximum number of attempts to connect to the leader.
 const ATTEMPTS_MAX: u32 = 25;
+/// The least timeout of one attempt to reach a leader. It is short because the next attempt resolves the name again, in
+/// case the address has changed.
+const ATTEMPT_TIMEOUT_MIN_MS: i64 = 1_000;
 /// The pause between attempts grows to at least this, even if `leaderConnectDelayDuringRetryMs` is less.
 const STEADY_PAUSE_MIN_MS: i64 = 10;
 /// How long an observer tries the followers, which may still be synchronizing. After that it learns from the leader.
@@ -64,9 +68,20 @@ pub(super) struct Dialler {
     skips_observer_masters: bool,
     learner_master: Option<ServerId>,
     dials: u64,
+    /// When the last attempt began.
+    dialled_ms: i64,
+    /// The longest time that an attempt has taken, from the last successful one on. It outlasts an election, because
+    /// the time of one [`Dial`] may run out before an attempt is long enough.
+    slowest_ms: i64,
 }
 
 impl Dialler {
+    /// An attempt that has timed out is repeated with twice the time.
+    fn attempt_timeout_ms(&self) -> i64 {
+        let needed_ms = if mutant::is(Mutant::DialTimeoutFixed) { 0 } else { 2 * self.slowest_ms };
+        needed_ms.max(ATTEMPT_TIMEOUT_MIN_MS)
+    }
+
     /// The server that this one last learned from, or -1.
     pub fn learner_master(&self) -> ServerId {
         self.learner_master.unwrap_or(-1)
@@ -131,10 +146,14 @@ impl Dial {
             Target::ObserverMasters { voters, failures, .. } => {
                 (voters[failures % voters.len()], Port::ObserverMaster, connect_ms / voters.len() as i64)
             }
-            Target::Leader { since_ms, .. } => (self.leader, Port::Quorum, since_ms + connect_ms - cx.now.ms()),
+            Target::Leader { since_ms, .. } => {
+                let left_ms = since_ms + connect_ms - cx.now.ms();
+                (self.leader, Port::Quorum, left_ms.min(quorum.dialler.attempt_timeout_ms()))
+            }
         };
 
         quorum.dialler.dials += 1;
+        quorum.dialler.dialled_ms = cx.now.ms();
         let link = FIRST_DIALLED_LINK + quorum.dialler.dials;
         self.attempt = Attempt::Outstanding(link, to);
         cx.emit(Output::Dial { link, to, port, timeout_ms: timeout_ms.max(1) });
@@ -170,6 +189,7 @@ impl Dial {
                 }
             }
             Target::Leader { since_ms, failures } => {
+                quorum.dialler.slowest_ms = quorum.dialler.slowest_ms.max(now_ms - quorum.dialler.dialled_ms);
                 *failures += 1;
                 let pause_ms = pause_ms(*failures, redial_delay_ms);
                 let elapsed_ms = now_ms - *since_ms;
@@ -212,6 +232,7 @@ impl Dial {
     ) -> Box<Learning> {
         let Attempt::Outstanding(link, master) = self.attempt else { unreachable!("nothing was dialled") };
         quorum.dialler.learner_master = Some(master);
+        quorum.dialler.slowest_ms = cx.now.ms() - quorum.dialler.dialled_ms;
 
         let observes = quorum.membership.observes();
         let version = quorum.membership.active().version;

@@ -132,6 +132,7 @@ counters! {
     CumulativeCommit = "one COMMIT for several proposals",
     RequestsResumed = "requests resumed in a later iteration",
     SharedReply = "mild: large reply shared",
+    SlowElection = "mild: leader dies while round trips take over a second",
     MildElection = "mild: leader elected early",
     MildSilentDeath = "mild: client dies without closing its socket",
 }

@@ -60,6 +60,10 @@ impl Delays {
         Delays { directions, drained_us: vec![0; count], lag: None, bandwidth: None }
     }
 
+    pub fn set_all_distances(&mut self, distance_ms: i64) {
+        self.directions.iter_mut().flatten().for_each(|direction| direction.distance_ms = distance_ms);
+    }
+
     pub fn stall(&mut self, from: usize, to: usize, until: i64) {
         let direction = &mut self.directions[from][to];
         direction.stalled_until = direction.stalled_until.max(until);

@@ -46,6 +46,40 @@ fn the_pause_between_attempts_doubles_up_to_the_configured_one() {
     assert_eq!(times[..10], [0, 1, 3, 7, 15, 31, 63, 127, 227, 327]);
 }
 
+fn attempt_timeout_ms(world: &World) -> i64 {
+    let timeout_ms =
+        |output: &Output| if let Output::Dial { timeout_ms, .. } = output { Some(*timeout_ms) } else { None };
+    world.outputs.iter().rev().find_map(timeout_ms).unwrap()
+}
+
+#[test]
+fn an_attempt_that_times_out_gets_more_time_also_after_an_election() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+    for timeouts_ms in [&[1_000, 2_000, 1_997][..], &[4_000, 999], &[5_000]] {
+        world.elect(2);
+        for (pause_ms, timeout_ms) in (1..).zip(timeouts_ms) {
+            assert_eq!(attempt_timeout_ms(&world), *timeout_ms);
+            world.advance(*timeout_ms);
+            refuse_dial(&mut world);
+            world.advance(pause_ms);
+        }
+        world.advance(1_000);
+    }
+
+    world.connect_to_leader();
+    world.peer_closes(world.leader_link());
+    world.advance(1);
+    assert_eq!(attempt_timeout_ms(&world), 1_000, "a quick connection restores the short timeout");
+}
+
+#[test]
+fn a_refused_attempt_gets_no_more_time() {
+    let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+    world.elect(2);
+    refuse_all(&mut world);
+    assert_eq!(attempt_timeout_ms(&world), 1_000);
+}
+
 /// The votes of the other members would lead this server back to the same leader.
 #[test]
 fn the_next_election_waits_after_a_leader_was_unreachable_for_long() {

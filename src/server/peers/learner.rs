@@ -17,9 +17,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-/// The timeout of one attempt to reach a leader. The next attempt resolves the name again, in case the address has
-/// changed.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The first pause before an address is tried again. It doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The longest packet of a leader: a Java server may propose transactions that it could not read itself.
@@ -49,9 +46,8 @@ fn connect(peers: &Peers, to: ServerId, port: Port, timeout: Duration) -> io::Re
     let names = peers.address_book.quorum_ports(to);
     let addresses = Vec::from_iter(names.iter().flat_map(|(host, port)| look_up_quickly(host, number(*port))));
     match (port, addresses.len()) {
-        (Port::Quorum, 2..) => race(addresses, Instant::now() + timeout.min(ATTEMPT_TIMEOUT)),
-        (Port::Quorum, _) => connect_to_any(addresses, timeout.min(ATTEMPT_TIMEOUT.max(timeout / 20))),
-        (Port::ObserverMaster, _) => connect_to_any(addresses, timeout),
+        (Port::Quorum, 2..) => race(addresses, Instant::now() + timeout),
+        _ => connect_to_any(addresses, timeout),
     }
 }
 

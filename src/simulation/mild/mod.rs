@@ -5,6 +5,7 @@
 
 mod harms;
 mod plan;
+mod slow_election;
 mod trouble;
 
 pub use harms::{Harm, Harms};
@@ -55,7 +56,7 @@ impl Run {
 
         self.settle()?;
         self.world.check().compare_all();
-        Ok(())
+        self.try_slow_election()
     }
 
     /// The trouble goes on until the dead client's lock is free or overdue.

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 /// The maximum number of connected servers that are not in the configuration, such as those that are about to join.
 const UNLISTED_MAX: usize = 32;
-/// How long a peer with a larger id has to dial back before it gets another greeting. A second greeting would make it
-/// drop the connection that it has just opened.
+/// How long a peer with a larger id has to dial back, beyond the time that the network needs. A second greeting would
+/// make it drop the connection that it has just opened.
 pub(super) const DIAL_BACK: Duration = Duration::from_millis(400);
 /// If the source address of a server id changes this often in a minute, two servers probably share that id.
 const MOVES_SUSPECT: u32 = 3;
@@ -30,10 +30,11 @@ struct Peer {
     /// Sent after `slot`, and not repeated on a new connection.
     report: Option<Vec<u8>>,
     socket: Option<Arc<TcpStream>>,
-    dialing: bool,
+    dialing_since: Option<Instant>,
     /// The addresses from a dial-back request that arrived while the peer was already being dialled.
     again: Option<Vec<HostPort>>,
-    greeted: Option<Instant>,
+    /// When the connection with which the peer answers the last greeting can be expected.
+    answer_due: Option<Instant>,
     /// Greetings sent since the last established connection.
     greetings: u32,
     dialler: Option<IpAddr>,
@@ -80,7 +81,7 @@ impl Table {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
         put(peer);
-        let dial = peer.socket.is_none() && peer.greeted.is_none_or(|at| at.elapsed() >= DIAL_BACK);
+        let dial = peer.socket.is_none() && peer.answer_due.is_none_or(|at| at.elapsed() >= DIAL_BACK);
         drop(peers);
         self.filled.notify_all();
         dial
@@ -90,7 +91,7 @@ impl Table {
     /// `pause`, because they may be dialling back.
     pub fn lost(&self, pause: Duration) -> Vec<ServerId> {
         let is_lost = |peer: &Peer| {
-            let waits = peer.dialing || peer.greeted.is_some_and(|at| at.elapsed() < pause);
+            let waits = peer.dialing_since.is_some() || peer.answer_due.is_some_and(|at| at.elapsed() < pause);
             peer.listed && peer.last.is_some() && peer.socket.is_none() && !waits
         };
         locked(&self.peers).iter().filter(|(_, peer)| is_lost(peer)).map(|(id, _)| *id).collect()
@@ -101,14 +102,14 @@ impl Table {
     pub fn begin_dial(&self, id: ServerId, listed: bool, dial_back: Option<&[HostPort]>) -> bool {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
-        if peer.dialing {
+        if peer.dialing_since.is_some() {
             peer.again = dial_back.map(<[_]>::to_vec).or(peer.again.take());
             return false;
         }
         if peer.socket.is_some() {
             return false;
         }
-        peer.dialing = true;
+        peer.dialing_since = Some(Instant::now());
         true
     }
 
@@ -117,8 +118,11 @@ impl Table {
     pub fn end_dial(&self, id: ServerId, greeted: bool) -> Option<Vec<HostPort>> {
         let mut peers = locked(&self.peers);
         let peer = peers.get_mut(&id)?;
-        peer.dialing = false;
-        peer.greeted = greeted.then(Instant::now);
+
+        // The greeting has yet to arrive, and the peer's own dial takes as long as this one.
+        let since = peer.dialing_since.take().filter(|_| greeted);
+        peer.answer_due = since.map(|since| Instant::now() + 2 * since.elapsed());
+
         let again = peer.again.take().filter(|_| peer.socket.is_none());
         if !peer.listed && peer.socket.is_none() && again.is_none() && !greeted {
             peers.remove(&id);
@@ -161,7 +165,7 @@ impl Table {
     pub fn connect(&self, id: ServerId, socket: Arc<TcpStream>, listed: bool) {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
-        (peer.greeted, peer.greetings) = (None, 0);
+        (peer.answer_due, peer.greetings) = (None, 0);
         if let Some(old) = peer.socket.replace(socket) {
             let _ = old.shutdown(Shutdown::Both);
         }
@@ -181,7 +185,7 @@ impl Table {
             && peer.socket.as_ref().is_some_and(|current| Arc::ptr_eq(current, socket))
         {
             (peer.socket, was_current) = (None, true);
-            if !listed && !peer.dialing {
+            if !listed && peer.dialing_since.is_none() {
                 peers.remove(&id);
             }
         }
@@ -271,6 +275,17 @@ mod tests {
         assert_eq!(peers.end_dial(2, false).as_deref(), Some(&moved[..]), "the next dial uses the new address");
         assert!(peers.begin_dial(2, true, None) && peers.end_dial(2, true).is_none());
         assert!(!peers.offer(2, Vec::new(), true), "it was greeted, and has a moment to dial back");
+    }
+
+    #[test]
+    fn a_peer_behind_a_slow_link_has_more_time_to_dial_back() {
+        let peers = Table::default();
+        peers.begin_dial(2, true, None);
+        locked(&peers.peers).get_mut(&2).unwrap().dialing_since = Some(Instant::now() - Duration::from_secs(2));
+
+        let ended = Instant::now();
+        peers.end_dial(2, true);
+        assert!(locked(&peers.peers)[&2].answer_due >= Some(ended + Duration::from_secs(4)));
     }
 
     #[test]
