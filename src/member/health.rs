@@ -1,5 +1,6 @@
 //! Decides which members are sick, and whether this one is ready for new clients. The findings reach `/readyz`, `status`,
-//! the metrics and the log, and close no connection. Must not depend on `Member`; [`super::supervision`] supplies the facts.
+//! the metrics and the log. They close no connection, but a member that is behind sends no early ping replies.
+//! Must not depend on `Member`; [`super::supervision`] supplies the facts.
 
 use super::Now;
 use super::settings::HealthTimes;
@@ -142,7 +143,7 @@ impl Vitals {
         }
     }
 
-    fn is_behind(&self, facts: &Facts) -> bool {
+    pub fn is_behind(&self, facts: &Facts) -> bool {
         facts.current_ms.is_some() && matches!(self.readiness, Readiness::Behind(_))
     }
 

@@ -318,6 +318,8 @@ pub struct Status {
     pub mode: Mode,
     /// A shutdown has begun: no more writes are taken.
     pub is_stopping: bool,
+    /// This member lags so far that its clients would be better off on another one.
+    pub is_behind: bool,
     /// The first zxid of the epoch in which clients are served, or 0.
     pub epoch_start: Zxid,
     /// The same, but it outlasts the epoch: a client that has seen this zxid may return in read-only mode.
@@ -333,6 +335,7 @@ impl Status {
     pub const INITIAL: Status = Status {
         mode: Mode::Looking,
         is_stopping: false,
+        is_behind: false,
         epoch_start: Zxid::ZERO,
         last_epoch_start: Zxid::ZERO,
         outstanding_divisor: 1,

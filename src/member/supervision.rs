@@ -7,7 +7,7 @@ mod reports;
 use super::failover::Verdict;
 use super::role::Role;
 use super::step::Step;
-use super::{Mode, SharedTree, earliest, lease};
+use super::{Mode, Output, SharedTree, earliest, lease};
 use crate::consensus::election::PeerState;
 use crate::consensus::extension::{ExpressHeartbeat, Extension, Field, Leadership};
 use crate::consensus::zab::ServerId;
@@ -95,6 +95,12 @@ impl<S: SharedTree> Step<'_, S> {
 
         let Step { role, quorum: Some(quorum), clients, cx, .. } = self else { return };
         quorum.vitals.tick(&facts, &quorum.reports, cx.now);
+        let is_behind = quorum.vitals.is_behind(&facts);
+        if cx.status.is_behind != is_behind {
+            cx.status.is_behind = is_behind;
+            cx.emit(Output::Status(*cx.status));
+        }
+
         if mutant::is(Mutant::LagDisconnects) && quorum.vitals.obstacle(&facts).is_some() {
             role.disconnect_clients(clients, CloseReason::NotServing, cx);
         }

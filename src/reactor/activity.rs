@@ -73,6 +73,10 @@ impl Activity {
     /// Records whether a request waits for the server. If so, returns how long that has been the case.
     pub(super) fn check_waiting(&mut self, is_waiting: bool, now_ms: i64) -> Option<i64> {
         self.waiting_since_ms = is_waiting.then(|| self.waiting_since_ms.unwrap_or(now_ms));
+        self.waited_ms(now_ms)
+    }
+
+    pub(super) fn waited_ms(&self, now_ms: i64) -> Option<i64> {
         self.waiting_since_ms.map(|since_ms| now_ms - since_ms)
     }
 

@@ -93,6 +93,11 @@ impl Usage {
         self.waits_for.is_some()
     }
 
+    /// Whether the next request waits for memory for its reply, or has just been granted it.
+    pub(super) fn waits_for_reply_memory(&self) -> bool {
+        matches!(self.waits_for.or(self.granted), Some((Resource::Output, _)))
+    }
+
     /// Makes the next request wait outside any pool, until [`Usage::cancel_wait`].
     pub(super) fn park(&mut self) {
         self.waits_for = Some((Resource::Output, 0));

@@ -6,6 +6,7 @@ use crate::wire::proto::Zxid;
 #[derive(Debug)]
 pub(super) struct Mode {
     read_only: bool,
+    is_behind: bool,
     epoch_start: Zxid,
     /// How many members share `globalOutstandingLimit`.
     outstanding_divisor: i32,
@@ -18,13 +19,24 @@ pub(super) struct Mode {
 
 impl Default for Mode {
     fn default() -> Self {
-        Mode { read_only: false, epoch_start: Zxid::ZERO, outstanding_divisor: 1, generation: 0, pause_changes: 0 }
+        Mode {
+            read_only: false,
+            is_behind: false,
+            epoch_start: Zxid::ZERO,
+            outstanding_divisor: 1,
+            generation: 0,
+            pause_changes: 0,
+        }
     }
 }
 
 impl Mode {
     pub(super) fn is_read_only(&self) -> bool {
         self.read_only
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.is_behind
     }
 
     pub(super) fn is_paused(&self) -> bool {
@@ -51,6 +63,11 @@ impl Reactor {
     /// Enters or leaves read-only mode.
     pub fn set_read_only(&mut self, read_only: bool) {
         self.mode.read_only = read_only;
+    }
+
+    /// Sets whether the member lags so far that its clients would be better off on another one.
+    pub(crate) fn set_behind(&mut self, is_behind: bool) {
+        self.mode.is_behind = is_behind;
     }
 
     /// Sets how many members share `globalOutstandingLimit`.

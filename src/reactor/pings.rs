@@ -2,6 +2,9 @@
 //! time out. This is an exception to ORDER-2. Each ping gets exactly one reply, because some libraries fail on a reply
 //! that they did not ask for; `docs/contributing/client-libraries.md` has the details. The reply is ordinary output, and
 //! so obeys the lease.
+//!
+//! A wait is hidden only while the client would be no better off on another member. Otherwise its pings wait in order, as
+//! in Apache ZooKeeper, and it moves when its read timeout has passed.
 
 use super::connection::{Connection, State};
 use super::input::Backpressure;
@@ -40,6 +43,12 @@ impl Connection {
         self.is_delayed && self.input.len() < self.usage.frame_reserved() + most
     }
 
+    /// Whether it has had no reply for a whole session timeout, for lack of this server's memory.
+    fn is_starved(&self, now_ms: i64) -> bool {
+        let unanswered_ms = self.activity.waited_ms(now_ms).unwrap_or(0).min(now_ms - self.stats.last_response_ms);
+        self.usage.waits_for_reply_memory() && unanswered_ms >= i64::from(self.timeout_ms())
+    }
+
     /// Removes a ping from the unprocessed input. Returns false if there is none.
     fn take_buffered_ping(&mut self, limits: &mut Limits) -> bool {
         // While a request is being discarded, the input does not start with a frame.
@@ -59,8 +68,12 @@ impl Connection {
 
 impl Reactor {
     /// Answers the oldest ping of a connection, if it has one. The sweep runs more often than any library pings.
-    pub(super) fn answer_waiting_ping(&mut self, number: Number) {
+    pub(super) fn answer_waiting_ping(&mut self, number: Number, now_ms: i64) {
         let Some(connection) = self.connections.get_mut(number) else { return };
+        if self.mode.is_behind() || self.settings.ensemble && connection.is_starved(now_ms) {
+            return;
+        }
+
         let is_open = matches!(&connection.state, State::Open { touch, .. } if !touch.is_closing());
         if !is_open || self.limits.is_backed_up(connection) || !self.settings.policy.admits(connection.principal.ids())
         {

@@ -118,7 +118,7 @@ impl Reactor {
         delayed.sort_unstable();
         stalled.sort_unstable_by_key(|(number, _)| *number);
         for number in delayed {
-            self.answer_waiting_ping(number);
+            self.answer_waiting_ping(number, now_ms);
             // The driver may also have to start reading the socket.
             turn.flush.push(number);
         }

@@ -310,3 +310,30 @@ fn a_follower_leaves_when_it_is_sync_limit_behind_members_that_serve() {
         assert_eq!(world.status.mode == Mode::Looking, leaves, "{behind_ms} {serving_epoch}");
     }
 }
+
+#[test]
+fn a_lagging_member_answers_pings_early_only_while_no_other_member_serves() {
+    for serving_epoch in [1, 0] {
+        let mut world = World::extended_follower();
+        let client = world.resume(0);
+        world.confirm_heartbeats(200);
+        world.set(client, 1, "/", b"");
+
+        let ping = |world: &mut World| {
+            world.send(client, -2, OpCode::PING, &Raw(Vec::new()));
+            world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
+            !world.replies(client).is_empty()
+        };
+        let answers = [(); 9].map(|()| {
+            world.member.clients.leases.prolong(world.now_ms);
+            world.leader_sends(kind::PING, z(0), &[]);
+            voter_reports(&mut world, 3, false, serving_epoch);
+            world.advance(500);
+            ping(&mut world)
+        });
+        assert_eq!([answers[4], answers[8]], [true, serving_epoch == 0]);
+
+        world.confirm_heartbeats(1_600);
+        assert!(ping(&mut world) && !world.is_closed(client));
+    }
+}
