@@ -91,6 +91,8 @@ pub struct Connection {
     pub(super) queue: RequestQueue,
     /// Its requests have waited for so long that pings may overtake them (see `pings.rs`).
     pub(super) is_delayed: bool,
+    /// See `backlog.rs`.
+    pub(super) has_backlog: bool,
 
     pub(super) output: Buffer,
     /// The last write to the socket left some of the output unsent.
@@ -125,6 +127,7 @@ impl Connection {
             backpressure: Backpressure::default(),
             queue: RequestQueue::default(),
             is_delayed: false,
+            has_backlog: false,
             output: Buffer::default(),
             is_socket_full: false,
             send_slot: SendSlot::default(),

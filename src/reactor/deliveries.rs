@@ -110,7 +110,7 @@ impl Reactor {
                     );
                 }
                 Item::CloseAll => self.close_all(reasons.take(), now_ms, turn),
-                Item::Close { number } => self.close_for_core(number, reasons.take(), now_ms, turn),
+                Item::Close { number } => self.close_within_lease(number, reasons.take(), now_ms, turn),
             }
         }
     }
@@ -173,7 +173,7 @@ impl Reactor {
         // Changes after `CloseAll` may be uncommitted, because a member that leaves its role applies its whole log.
         // No client may see them, not even in this iteration.
         for number in Vec::from_iter(self.connections.iter().map(|(number, _)| number)) {
-            self.close_for_core(number, reason, now_ms, turn);
+            self.close_within_lease(number, reason, now_ms, turn);
         }
         turn.submissions.clear();
         self.unblocked.clear();

@@ -80,7 +80,7 @@ impl Reactor {
         // A connection without a timeout has sent no ConnectRequest.
         let blocked = self.connections.iter().filter(|(number, it)| it.timeout_ms() > 0 && self.is_blocked(*number));
         for number in BTreeSet::from_iter(blocked.map(|(number, _)| number)) {
-            self.close_for_core(number, CloseReason::Blocked, now_ms, turn);
+            self.close_within_lease(number, CloseReason::Blocked, now_ms, turn);
         }
     }
 }

@@ -51,6 +51,10 @@ impl Backpressure {
         self.held_back
     }
 
+    pub(super) fn waits_for_carried_reads(&self) -> bool {
+        self.carries_too_much
+    }
+
     pub(super) fn is_throttled(&self) -> bool {
         self.throttled_ms.is_some() || self.is_paced
     }

@@ -52,8 +52,8 @@ impl Reactor {
         may_send
     }
 
-    /// Closes a connection at the core's request. If its session has no lease, the remaining output is dropped.
-    pub(super) fn close_for_core(&mut self, number: Number, reason: CloseReason, now_ms: i64, turn: &mut Turn) {
+    /// Closes a connection. If its session has no lease, the remaining output is dropped.
+    pub(super) fn close_within_lease(&mut self, number: Number, reason: CloseReason, now_ms: i64, turn: &mut Turn) {
         if let Some(connection) = self.connections.get_mut(number) {
             if matches!(&connection.state, State::Open { touch, .. } if !touch.is_leased(now_ms)) {
                 self.withheld.connections.insert(number);

@@ -298,6 +298,11 @@ impl Limits {
         self.scaled(INPUT_MAX)
     }
 
+    /// How much more input may be buffered to learn whether clients with a backlog are alive (see `backlog.rs`).
+    pub(super) fn backlog_room(&self) -> usize {
+        (self.read_ahead_max() / self.reactors).max(POOL_BYTES_MIN).saturating_sub(self.input)
+    }
+
     pub(super) fn is_read_ahead_full(&self) -> bool {
         self.read_ahead.bytes >= self.limit_of(&self.read_ahead, INPUT_OF_ALL_MAX)
     }

@@ -16,6 +16,7 @@
 mod activity;
 mod admission;
 mod auditing;
+mod backlog;
 mod buffer;
 mod by_number;
 mod catch_up;
@@ -198,6 +199,8 @@ pub struct Reactor {
     work: WorkMeter,
     send_queue: SendQueue,
     withheld: Withheld,
+    /// When [`Reactor::enforce_limits`] last ran.
+    swept_ms: i64,
     /// Connections to resume after all deliveries are processed, each with whether a write's reply unblocked it.
     unblocked: Vec<(Number, bool)>,
     /// A buffer that each read reuses.
@@ -246,6 +249,7 @@ impl Reactor {
             work: WorkMeter::default(),
             send_queue: SendQueue::default(),
             withheld: Withheld::default(),
+            swept_ms: 0,
             unblocked: Vec::new(),
             actions: Vec::new(),
             stats: ReactorStats::default(),

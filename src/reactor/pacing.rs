@@ -47,6 +47,10 @@ impl Pacer {
         due_ms <= now_ms
     }
 
+    pub fn has_reservation(&self, number: Number) -> bool {
+        self.reservations.contains_key(&number)
+    }
+
     pub fn proceeded(&mut self, number: Number) {
         if self.is_enabled {
             self.reservations.remove(&number);

@@ -40,7 +40,7 @@ impl Connection {
     /// Whether the socket is read although no request can be processed. That also reveals a client that has left.
     pub(super) fn listens_for_pings(&self, limits: &Limits) -> bool {
         let most = if limits.is_input_tight() { TIGHT_INPUT } else { LOOK_AHEAD_BYTES };
-        self.is_delayed && self.input.len() < self.usage.frame_reserved() + most
+        self.is_delayed && (self.input.len() < self.usage.frame_reserved() + most || self.reads_backlog(limits))
     }
 
     /// Whether it has had no reply for a whole session timeout, for lack of this server's memory.

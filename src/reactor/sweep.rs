@@ -6,7 +6,7 @@ use super::connection::{Connection, State};
 use super::keeper::HugeReply;
 use super::limits::Resource;
 use super::work::HEAVY_MS;
-use super::{Number, Reactor, Turn};
+use super::{CloseReason, Number, Reactor, Turn};
 use crate::state::engine::Touch;
 
 /// The checks in the shortest session timeout. A ping may need three of them to be answered, and kazoo allows a third of
@@ -66,9 +66,12 @@ impl Reactor {
     pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
         self.enforce_exclusions(now_ms, turn);
 
+        // After a pause of the process, the sockets may not have been read yet.
+        let last_sweep_ms = std::mem::replace(&mut self.swept_ms, now_ms);
         let is_paused = self.mode.is_paused();
         let mut delayed = Vec::new();
         let mut stalled = Vec::new();
+        let mut silent = Vec::new();
         let mut retried = Vec::new();
         let mut queued_input = 0;
 
@@ -84,6 +87,7 @@ impl Reactor {
             }
 
             connection.queue.trim();
+            connection.check_backlog(self.pacer.has_reservation(number));
 
             let is_withheld = self.withheld.contains(number);
             let waits = connection.waits_for_server();
@@ -103,6 +107,10 @@ impl Reactor {
             } else if !is_paused && (waited_ms.is_some() && connection.is_delayed || waits_for_lease) {
                 connection.excuse_silence(true, now_ms);
             }
+            if !is_paused && connection.has_silent_backlog(last_sweep_ms) {
+                silent.push(number);
+            }
+
             connection.is_delayed = waited_ms.is_some_and(|ms| ms >= timeout_ms * DELAYED_PERCENT / 100);
             if connection.is_delayed && !is_paused {
                 delayed.push(number);
@@ -117,6 +125,8 @@ impl Reactor {
         turn.flush.extend(retried);
         delayed.sort_unstable();
         stalled.sort_unstable_by_key(|(number, _)| *number);
+        silent.sort_unstable();
+        silent.into_iter().for_each(|number| self.close_within_lease(number, CloseReason::SilentBacklog, now_ms, turn));
         for number in delayed {
             self.answer_waiting_ping(number, now_ms);
             // The driver may also have to start reading the socket.

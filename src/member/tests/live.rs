@@ -5,6 +5,7 @@ use crate::policy::guard::{ClientPattern, PrefixRates};
 use crate::reactor::{Bar, CloseReason, LiveSettings, MultiReadLimits};
 
 const OK: ErrorCode = ErrorCode::OK;
+const TIMEOUT: i64 = TIMEOUT_MS as i64;
 
 impl World {
     fn reload(&mut self, per_second: u32, delays: bool) {
@@ -57,6 +58,59 @@ fn a_delaying_rate_refuses_nothing_and_its_connections_take_turns() {
     world.reload(1_000, true);
     world.pace(0);
     assert_eq!(world.results(busy), Vec::from_iter((12..=50).map(|xid| (xid, OK))));
+}
+
+/// A client puts reads into its socket, which pass at 100 a second. Returns how long its session lasts, up to five
+/// timeouts, and why its connection was closed.
+fn fate_of_backlog(reads: usize, pings: bool) -> (i64, Option<CloseReason>) {
+    let mut world = World::new();
+    let client = world.connect(0);
+    world.reload(100, true);
+
+    let mut socket = super::heavy::read_of(OpCode::EXISTS, "/app/jobs/queue/item-0000000001").repeat(reads);
+    while !world.tree().sessions().is_empty() && world.now_ms < 5 * TIMEOUT {
+        if pings && world.now_ms % 3_000 == 0 {
+            socket.extend(request(-2, OpCode::PING, &Raw(Vec::new())));
+        }
+        socket.drain(..world.offer(client, &socket));
+
+        world.advance(250);
+        world.take(client);
+        world.reactors[0].resume_paced(world.now_ms, &mut Turn::default());
+        world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
+        world.settle();
+    }
+    (world.now_ms, world.reason_of(client))
+}
+
+#[test]
+fn the_backlog_of_a_frozen_client_does_not_keep_its_session() {
+    for reads in [3_000, 15_000, 200_000] {
+        let (lasted_ms, reason) = fate_of_backlog(reads, false);
+        assert!((2 * TIMEOUT..TIMEOUT * 5 / 2).contains(&lasted_ms), "{reads} reads: {lasted_ms} ms");
+        assert_eq!(reason, Some(CloseReason::SilentBacklog));
+    }
+}
+
+#[test]
+fn a_backlog_closes_no_client_that_pings_or_whose_pings_cannot_be_read_or_that_is_served_in_time() {
+    for reads in [15_000, 500_000] {
+        assert_eq!(fate_of_backlog(reads, true), (5 * TIMEOUT, None), "{reads} reads");
+    }
+    assert_eq!(fate_of_backlog(550, false).1, Some(CloseReason::SessionExpired));
+}
+
+#[test]
+fn a_pause_of_the_server_does_not_make_a_backlog_silent() {
+    let mut world = World::new();
+    let client = world.connect(0);
+    world.reload(1, true);
+    world.flood(client);
+
+    for now_ms in [250, 500, 750, 2 * TIMEOUT] {
+        world.reactors[0].enforce_limits(0, now_ms, &mut Turn::default());
+    }
+    assert_eq!(world.reason_of(client), None);
 }
 
 #[test]
