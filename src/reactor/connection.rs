@@ -97,6 +97,8 @@ pub struct Connection {
     pub(super) output: Buffer,
     /// The last write to the socket left some of the output unsent.
     pub(super) is_socket_full: bool,
+    /// Since the connection was last idle, a reply has stayed unsent from one sweep to the next.
+    pub(super) reads_slowly: bool,
     pub(super) send_slot: SendSlot,
     pub(super) receipts: Receipts,
 
@@ -130,6 +132,7 @@ impl Connection {
             has_backlog: false,
             output: Buffer::default(),
             is_socket_full: false,
+            reads_slowly: false,
             send_slot: SendSlot::default(),
             receipts: Receipts::default(),
             usage: Usage::default(),

@@ -197,7 +197,7 @@ impl Limits {
     }
 
     fn extension_max(&self) -> usize {
-        EXTENSION_BYTES_MAX.min(self.memory / 16) / self.reactors
+        self.scaled(EXTENSION_BYTES_MAX) / self.reactors
     }
 
     /// Makes room beside the connections that hold replies or requests. `queued_input` is the part that waits for the
@@ -331,9 +331,15 @@ impl Limits {
 
     /// The largest reply that a connection may get now. A request that is not pipelined may proceed until the pool
     /// holds twice its limit, so that a synchronous client does not queue behind clients that never read their replies.
+    /// Once such clients have extended the pool, a client that reads promptly may pipeline into half of that reserve.
     pub(super) fn reply_max(&self, connection: &Connection, is_last: bool) -> usize {
         let pool = self.pool(Resource::Output);
-        let has_reserve = is_last && connection.output.is_empty() && pool.has_space(2 * pool.max);
+        let reserve = match is_last {
+            true => Some(pool.max),
+            false => (pool.extension > 0 && !connection.reads_slowly).then_some(pool.max / 2),
+        };
+
+        let has_reserve = connection.output.is_empty() && reserve.is_some_and(|bytes| pool.has_space(pool.max + bytes));
         if has_reserve || self.is_open(connection, Resource::Output) { usize::MAX } else { SMALL_REPLY }
     }
 

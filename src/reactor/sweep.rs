@@ -84,6 +84,9 @@ impl Reactor {
             // many such connections may become writable at once.
             if connection.is_socket_full {
                 connection.activity.mark_heavy(now_ms + 2 * HEAVY_MS);
+                connection.reads_slowly |= connection.stats.last_response_ms <= last_sweep_ms;
+            } else {
+                connection.reads_slowly &= connection.waits_for_server();
             }
 
             connection.queue.trim();

@@ -7,8 +7,8 @@ use crate::wire::proto::acl::READ;
 
 const MB: usize = 1 << 20;
 pub(super) const STALL_MS: i64 = TIMEOUT_MS as i64 * 2 / 3;
-/// With this much memory, a pool is extended by at most its own size.
-pub(super) const SMALL_MEMORY: Option<u64> = Some(16 * POOL_BYTES as u64);
+/// With this much memory, a pool has a quarter of [`POOL_BYTES`], and is extended by at most [`POOL_BYTES`].
+pub(super) const SMALL_MEMORY: Option<u64> = Some(4 * POOL_BYTES as u64);
 const SET_WATCHES_MAX: usize = 3 * MB;
 
 /// A client of reactor 0 that has created `/a` with this much data.
@@ -106,7 +106,9 @@ fn bounded_unread_replies_of_a_crowd_fit_the_pool_and_the_crowd_pays() {
     let multi_read = request(1, OpCode::MULTI_READ, &multi(OpCode::GET_DATA, parts));
     for requests in [read.repeat(8), [&write[..], &read.repeat(31), &write].concat(), multi_read.repeat(2)] {
         let (mut world, a) = with_a_node_of(1_000_000);
-        super::slow_clients::with_little_memory(&mut world.reactors[0]);
+        // The pool has 4 MB, and is extended by as much.
+        world.reactors[0].share_limits(4, SMALL_MEMORY);
+        world.reactors[0].make_replies_differ();
         let stalled = crowd(&mut world, 60);
         for round in 0..2 {
             for client in &stalled {
@@ -115,7 +117,7 @@ fn bounded_unread_replies_of_a_crowd_fit_the_pool_and_the_crowd_pays() {
                 world.offer(*client, &[]);
             }
             let unsent = world.unsent(&stalled);
-            assert!(unsent < POOL_BYTES + 3 * MB, "{unsent} bytes are unsent");
+            assert!(unsent < 10 * MB, "{unsent} bytes are unsent");
             world.offer(a, &read);
             assert_eq!(data(&world.take(a)[0]).len(), 1_000_000, "a client that reads does not wait");
             let closed = world.closed.len();

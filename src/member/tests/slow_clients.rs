@@ -45,7 +45,7 @@ fn with_readers(configure: impl FnOnce(&mut Reactor)) -> (World, Vec<Client>) {
     (world, readers)
 }
 
-pub(super) fn with_little_memory(reactor: &mut Reactor) {
+fn with_little_memory(reactor: &mut Reactor) {
     reactor.share_limits(1, SMALL_MEMORY);
     reactor.make_replies_differ();
 }
@@ -77,10 +77,31 @@ fn bounded_without_memory_only_the_client_that_reads_nothing_is_closed() {
         wait(&mut world, TIMEOUT / 2);
         readers.iter().for_each(|client| _ = world.offer(*client, &ping()));
         let served = readers[1..].iter().filter(|client| read(&mut world, **client, 100) == 100).count();
-        assert!(served <= 3 * POOL_BYTES / 1_000_000 + 1, "{served} replies are in memory");
+        assert!(served <= 3 * POOL_BYTES / 2 / 1_000_000 + 1, "{served} replies are in memory");
         assert_eq!(world.is_closed(readers[0]), round > 1);
     }
     assert!(!readers[1..].iter().any(|client| world.is_closed(*client)));
+}
+
+#[test]
+fn frozen_readers_that_have_used_up_their_memory_do_not_block_a_client_that_pipelines() {
+    let (mut world, healthy) = with_a_node_of(500_000);
+    with_little_memory(&mut world.reactors[0]);
+    let reads = read_of(OpCode::GET_DATA, "/a").repeat(4);
+
+    let frozen = crowd(&mut world, 100);
+    frozen.iter().for_each(|client| _ = world.offer(*client, &reads));
+    for _ in 0..8 {
+        wait(&mut world, SWEEP_MS);
+        frozen.iter().for_each(|client| _ = read(&mut world, *client, 0));
+    }
+    assert!(world.reactors[0].waiting() > 50 && world.closed.is_empty());
+
+    world.offer(healthy, &reads);
+    assert!((0..4).all(|_| read(&mut world, healthy, usize::MAX) > 500_000));
+
+    // A slow reader does not overtake those that wait.
+    assert_eq!([(); 2].map(|()| read(&mut world, frozen[0], usize::MAX) > 0), [true, false]);
 }
 
 #[test]
