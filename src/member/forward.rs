@@ -76,10 +76,9 @@ impl Learning {
             // The leader refuses the request, because it does not know the session.
             Before::Refuse => requester.error = Some(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION),
             Before::Upgrade => {
-                if let Some(timeout_ms) = clients.engine.upgrade(session) {
+                if let Some(timeout_ms) = clients.upgrade_session(session, cx.now) {
                     let body = &timeout_ms.to_bytes();
                     self.send_request(&ForwardedRequest { session, xid: 0, op: OpCode::CREATE_SESSION, body }, &[], cx);
-                    clients.leases.upgrade(session);
                 }
             }
         }

@@ -82,11 +82,19 @@ impl Clients {
         touch.client.reset_keeper_writes(service.has_keeper_writes);
 
         if service.needs_lease {
-            self.leases.open(session, connection, touch.clone(), timeout_ms.into(), now.ms());
+            let is_local = self.engine.is_local(session);
+            self.leases.open(session, connection, touch.clone(), timeout_ms.into(), is_local, now.ms());
         } else {
             // A local session may have had a lease before read-only mode began.
             touch.lease_until(i64::MAX);
         }
+    }
+
+    /// Makes a local session global, which begins its lease. Returns its timeout, or `None` if it is not local.
+    pub(super) fn upgrade_session(&mut self, session: SessionId, now: Now) -> Option<i32> {
+        let timeout_ms = self.engine.upgrade(session)?;
+        self.leases.upgrade(session, now.ms());
+        Some(timeout_ms)
     }
 
     /// Runs after every input.

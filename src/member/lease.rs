@@ -5,6 +5,8 @@
 //! passed. If the leader has the extension, the member answers for less than the first third of that time, so the
 //! client gives up first even if the member freezes and cannot close the connection. [`super::claims`] has the leader's
 //! side, and [`super::heartbeat`] the messages. Must not depend on `Member`.
+//!
+//! A local session can own no lock, so it is answered without a proof until it is upgraded.
 
 use super::{Now, Status};
 use crate::mutant::{self, Mutant};
@@ -84,6 +86,8 @@ struct Lease {
     touch: Arc<Touch>,
     timeout_ms: i64,
     state: State,
+    /// The session is local. `close_ms` then only limits how long its connection is held without a leader.
+    is_local: bool,
     close_ms: i64,
     /// When the connection opened, or a proof last arrived in time for an answer.
     usable_ms: i64,
@@ -94,16 +98,39 @@ impl Lease {
         from_ms + self.timeout_ms * percent / 100
     }
 
+    /// The leader touches the session after it gave the newest proof, so that proof covers it without a claim.
+    fn begin(&mut self, proof: Option<Proof>, terms: Terms, now_ms: i64) {
+        self.state = State::Unclaimed;
+        self.usable_ms = now_ms;
+
+        match proof.filter(|proof| now_ms < self.after(proof.at_ms, ANSWER_PERCENT)) {
+            Some(proof) => self.extend(proof, terms),
+            None => {
+                self.answer_until(i64::MIN);
+                self.close_ms = self.after(now_ms, CLOSE_PERCENT);
+            }
+        }
+    }
+
+    fn answer_until(&self, until_ms: i64) {
+        self.touch.lease_until(if self.is_local { i64::MAX } else { until_ms });
+    }
+
+    /// When the connection is closed unless a proof arrives.
+    fn deadline(&self) -> Option<i64> {
+        (!self.is_local).then_some(self.close_ms)
+    }
+
     fn extend(&mut self, proof: Proof, terms: Terms) {
         let withholds = terms == Terms::Claimed && !mutant::is(Mutant::AnswersUntilClose);
-        self.touch.lease_until(self.after(proof.at_ms, if withholds { ANSWER_PERCENT } else { CLOSE_PERCENT }));
+        self.answer_until(self.after(proof.at_ms, if withholds { ANSWER_PERCENT } else { CLOSE_PERCENT }));
         self.close_ms = self.close_ms.max(self.after(proof.at_ms, CLOSE_PERCENT));
     }
 
     /// Returns whether the proof covers this session.
     fn renew(&mut self, proof: Proof, terms: Terms, now_ms: i64) -> bool {
         let is_covered = matches!(self.state, State::Claimed(claimed_ms) if claimed_ms <= proof.sent_ms);
-        let is_useful = terms == Terms::Reported || now_ms < self.after(proof.at_ms, ANSWER_PERCENT);
+        let is_useful = self.is_local || terms == Terms::Reported || now_ms < self.after(proof.at_ms, ANSWER_PERCENT);
 
         if is_useful {
             self.usable_ms = now_ms;
@@ -120,7 +147,7 @@ impl Lease {
     }
 
     fn is_silent(&self, now: Now) -> bool {
-        Touch::has_missed_ping(now.silence_ms(self.touch.last_ms()), self.timeout_ms)
+        !self.is_local && Touch::has_missed_ping(now.silence_ms(self.touch.last_ms()), self.timeout_ms)
     }
 }
 
@@ -164,35 +191,40 @@ impl Leases {
         self.uncovered = self.leases.keys().copied().collect();
     }
 
-    /// A connection creates or has resumed a session. The leader touches the session after it gave the newest proof, so
-    /// that proof covers it without a claim.
+    /// A connection creates or has resumed a session.
     pub fn open(
         &mut self,
         session: SessionId,
         connection: ConnectionKey,
         touch: Arc<Touch>,
         timeout_ms: i64,
+        is_local: bool,
         now_ms: i64,
     ) {
-        let mut lease =
-            Lease { connection, touch, timeout_ms, state: State::Unclaimed, close_ms: i64::MIN, usable_ms: now_ms };
-        match self.proof.filter(|proof| now_ms < lease.after(proof.at_ms, ANSWER_PERCENT)) {
-            Some(proof) => lease.extend(proof, self.terms),
-            None => {
-                lease.touch.lease_until(i64::MIN);
-                lease.close_ms = lease.after(now_ms, CLOSE_PERCENT);
-            }
-        }
+        let mut lease = Lease {
+            connection,
+            touch,
+            timeout_ms,
+            state: State::Unclaimed,
+            is_local,
+            close_ms: i64::MIN,
+            usable_ms: now_ms,
+        };
+        lease.begin(self.proof, self.terms, now_ms);
+
         self.shortest_timeout_ms = super::earliest([self.shortest_timeout_ms, Some(timeout_ms)]);
-        self.first_close_ms = super::earliest([self.first_close_ms, Some(lease.close_ms)]);
+        self.first_close_ms = super::earliest([self.first_close_ms, lease.deadline()]);
         self.leases.insert(session, lease);
         self.uncovered.insert(session);
     }
 
-    /// A local session has become global, and so needs a claim.
-    pub fn upgrade(&mut self, session: SessionId) {
+    /// A local session has become global, and so needs a proof and a claim from now on.
+    pub fn upgrade(&mut self, session: SessionId, now_ms: i64) {
         if let Some(lease) = self.leases.get_mut(&session) {
-            lease.state = State::Unclaimed;
+            lease.is_local = false;
+            lease.begin(self.proof, self.terms, now_ms);
+
+            self.first_close_ms = super::earliest([self.first_close_ms, lease.deadline()]);
             self.uncovered.insert(session);
         }
     }
@@ -308,7 +340,7 @@ impl Leases {
         if self.first_close_ms.is_none_or(|close_ms| now_ms < close_ms) {
             return Vec::new();
         }
-        let overdue = self.leases.extract_if(|_, lease| now_ms >= lease.close_ms);
+        let overdue = self.leases.extract_if(|_, lease| lease.deadline().is_some_and(|close_ms| now_ms >= close_ms));
         let mut overdue = Vec::from_iter(overdue.map(|(session, lease)| (session, lease.connection)));
         overdue.sort_unstable();
         self.releases.extend(overdue.iter().map(|(session, _)| *session));
@@ -318,7 +350,7 @@ impl Leases {
 
     fn update_bounds(&mut self) {
         self.shortest_timeout_ms = self.leases.values().map(|lease| lease.timeout_ms).min();
-        self.first_close_ms = self.leases.values().map(|lease| lease.close_ms).min();
+        self.first_close_ms = self.leases.values().filter_map(Lease::deadline).min();
     }
 
     /// When a session's connection is closed unless a proof arrives.

@@ -165,9 +165,7 @@ impl Leading {
         batch.times = cx.shared.read_timed(|tree| {
             for submission in submissions.take(count) {
                 match clients.admit(submission, since_us, service, None, cx) {
-                    Some(Accepted::Write(write)) => {
-                        self.prepare_write(tree, &mut batch, write, &mut clients.engine, ensemble, cx)
-                    }
+                    Some(Accepted::Write(write)) => self.prepare_write(tree, &mut batch, write, clients, ensemble, cx),
                     Some(Accepted::Resume(resume)) => self.resume(resume, clients, cx),
                     None => {}
                 }
@@ -184,14 +182,17 @@ impl Leading {
         tree: &Tree,
         batch: &mut Batch,
         Write { session, requester }: Write,
-        engine: &mut Engine,
+        clients: &mut Clients,
         ensemble: Option<&Ensemble>,
         cx: &Context<impl SharedTree>,
     ) {
         let Requester { xid, op, .. } = requester;
-        if engine.before(session, op, &requester.body, cx.settings.field_max) == Before::Upgrade
-            && let Some(timeout_ms) = engine.upgrade(session)
-        {
+        let needs_upgrade =
+            clients.engine.before(session, op, &requester.body, cx.settings.field_max) == Before::Upgrade;
+        let upgraded = if needs_upgrade { clients.upgrade_session(session, cx.now) } else { None };
+
+        let engine = &mut clients.engine;
+        if let Some(timeout_ms) = upgraded {
             let moved_to = ensemble.and_then(|ensemble| self.early_owner(session, ensemble));
             engine.sessions.set_owner(session, moved_to.unwrap_or(THIS_SERVER));
             batch.prepare_own(tree, engine, session, OpCode::CREATE_SESSION, &timeout_ms.to_bytes(), cx);

@@ -85,9 +85,7 @@ impl Clients {
 
     pub(super) fn session_created(&mut self, session: SessionId, timeout_ms: i32, now: Now) {
         // It may have become local again, if it moved before its upgrade was committed.
-        if self.engine.upgrade(session).is_some() {
-            self.leases.upgrade(session);
-        }
+        self.upgrade_session(session, now);
         self.engine.sessions.track(session, timeout_ms, now.ms());
     }
 

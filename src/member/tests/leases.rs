@@ -367,3 +367,26 @@ fn a_client_whose_proofs_all_come_too_late_keeps_its_session_and_is_sent_elsewhe
         assert_eq!(expires_ms > 9_000, !is_served, "only a client that waits is excused: {expires_ms}");
     }
 }
+
+#[test]
+fn lease_1_a_local_session_needs_no_proof_until_it_is_upgraded() {
+    for (leads, upgrades) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut setup = Setup { local_sessions: true, upgrades_sessions: true, ..Setup::ensemble(&[1, 2, 3], &[]) };
+        setup.member.times.sync_ms = 60_000;
+        let mut world = if leads { setup.lead() } else { setup.follow() };
+        if leads {
+            world.join(2, kind::FOLLOWERINFO);
+        }
+
+        world.advance(4_500);
+        let client = world.connect(0);
+        assert!(ping(&mut world, client));
+        if upgrades {
+            world.create(client, 1, "/lock", 1);
+        }
+        assert_eq!(world.reactors[0].may_send(client.number, || world.now_ms), !upgrades);
+
+        world.advance(4_000);
+        assert_eq!((ping(&mut world, client), world.is_closed(client)), (!upgrades, upgrades));
+    }
+}
