@@ -15,7 +15,7 @@ from harness.wire import EPHEMERAL, NODE_EXISTS, ZkError
 from .outcome import Harm
 from .plan import Client
 
-INTERVAL_S = 0.5
+INTERVAL_S, BUSY_INTERVAL_S = 0.5, 0.02
 WRITER_INTERVAL_S, WRITER_TIMEOUT_S = 2.0, 30
 WRITER_LIBRARIES = ("java", "c", "kazoo", "go")
 # Shorter waits are not recorded.
@@ -31,7 +31,7 @@ class Actor:
         # When it crashed or froze.
         self.died_at: float | None = None
 
-        self._interval_s = interval_s
+        self._interval_s = BUSY_INTERVAL_S if client.activity == "busy" else interval_s
         self._random = Random(self.name)
         self._members = {member.address: n for n, member in ensemble.members.items()}
         self._waits: list[tuple[float, float]] = []

@@ -83,9 +83,11 @@ def frozen_owner(random: Random, plan: Plan, at_s: float) -> Plan:
 
 
 def standalone_disk(random: Random, plan: Plan, at_s: float) -> Plan:
-    """Standalone servers often run on small hosts."""
-    trouble = Trouble("hung-disk", at_s, random.randint(8, 16), (1,))
-    return Plan(1, (trouble,), clients(random, 1, (1,)), site=replace(plan.site, cores=random.choice([2, plan.site.cores])))
+    """Half of these servers run on a small host, for a single application."""
+    trouble = Trouble("hung-disk", at_s, random.randint(8, 16), (1,), times=2, every_s=19.3)
+    if random.random() < 0.5:
+        return Plan(1, (trouble,), (Client(1, "java", "busy", 30),), site=replace(plan.site, cores=2, writers=0))
+    return Plan(1, (trouble,), clients(random, 1, (1,)), site=plan.site)
 
 
 # These need a second trouble, or a certain site or ensemble. Each replaces those parts of a plan.

@@ -74,10 +74,7 @@ class Injector:
         trouble = self.trouble
         for turn in range(trouble.times):
             await sleep_until(began + trouble.at_s + turn * trouble.every_s)
-            leader = None
-            with suppress(TimeoutError):
-                async with asyncio.timeout(0.5 if trouble.members else 5):
-                    leader = await until("a leader", self.ensemble.leader)
+            leader = await self._leader()
             members = list(trouble.members or [leader or max(self.ensemble.voters)])
 
             at = monotonic()
@@ -89,6 +86,16 @@ class Injector:
 
             with suppress(TimeoutError):
                 await asyncio.wait_for(load, DRAIN_S)
+
+    async def _leader(self) -> int | None:
+        # The question would give a standalone server a second client just before each trouble.
+        if len(self.ensemble.members) == 1:
+            return 1
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0.5 if self.trouble.members else 5):
+                return await until("a leader", self.ensemble.leader)
+        return None
 
     async def _break(self, stack: AsyncExitStack, numbers: list[int]) -> None:
         network, kind, amount = self.network, self.trouble.kind, self.trouble.amount

@@ -8,8 +8,8 @@ from typing import Any
 from harness.session import LIBRARIES
 from harness.site import EMPTY_SITE, Site
 
-# Each client holds a lock. A dead one crashes when the plan begins.
-ACTIVITIES = ("write", "read", "idle", "dead")
+# Each client holds a lock. A busy one writes with hardly a pause. A dead one crashes when the plan begins.
+ACTIVITIES = ("write", "busy", "read", "idle", "dead")
 KINDS = {
     "pause": "SIGSTOP",
     "kill": "SIGKILL, and a start at the end",

@@ -200,7 +200,7 @@ class Trial:
 
     def _outage(self) -> Iterator[Harm]:
         """The longest time in which no client had a write acknowledged."""
-        if any(client.activity == "write" for client in self.plan.clients):
+        if any(actor.client.activity in ("write", "busy") for actor in self.actors):
             times = sorted(at for actor in self.actors for at in actor.written.values())
             seconds, at = max((end - at, at) for at, end in itertools.pairwise([self.began, *times, monotonic()]))
             yield Harm("outage", ENSEMBLE, at - self.began, seconds)
