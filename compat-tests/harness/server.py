@@ -16,6 +16,8 @@ from .wire import Address
 
 T = TypeVar("T")
 
+# As on a production host, whatever cores this one has. Java ignores the key. lib/common.sh has the same number.
+REACTORS = 4
 # The timeouts of the sample configuration.
 SETTINGS = {
     "tickTime": 2000,
@@ -87,6 +89,9 @@ class Server:
     def configure(self, settings: Mapping[str, object], *lines: str) -> None:
         """Writes zoo.cfg. `None` removes a key. The lines come last, so they override the settings."""
         values = {"dataDir": self.data, "clientPortAddress": self.host, "clientPort": self.port, **settings}
+        if not any("reactorThreads=" in line for line in lines):
+            values.setdefault("reactorThreads", REACTORS)
+
         first = [f"{key}={value}" for key, value in values.items() if value is not None]
         self.config.write_text("\n".join([*first, *lines, ""]))
 

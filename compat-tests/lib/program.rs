@@ -56,7 +56,7 @@ impl Server {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let config = format!(
             "tickTime=500\ninitLimit=20\nsyncLimit=10\ndataDir={}/data\nclientPort={}\nclientPortAddress=127.0.0.1\n\
-             admin.enableServer=false\npreAllocSize=64\n{more}",
+             admin.enableServer=false\npreAllocSize=64\nreactorThreads=4\n{more}",
             home.display(),
             address.port()
         );

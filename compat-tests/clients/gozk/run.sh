@@ -17,6 +17,7 @@ sed -i -e 's#built on (\\d\\d/\\d\\d/\\d\\d\\d\\d#built on (\\d\\d\\d\\d-\\d\\d-
 mkdir -p "$WORK/bin"
 cat >"$WORK/bin/zkServer.sh" <<ZKSERVER
 #!/usr/bin/env bash
+export SERVER_JVMFLAGS="-Dzookeeper.reactorThreads=$REACTORS \${SERVER_JVMFLAGS:-}"
 exec ${SERVER_CMD:-$LIB/java-server} "\$2"
 ZKSERVER
 chmod +x "$WORK/bin/zkServer.sh"

@@ -59,7 +59,7 @@ flags() { echo "-Djava.security.auth.login.config=$WORK/jaas.conf -Djava.securit
 
 # start PORT KEYS COMMAND...: a server that accepts these keys.
 start() {
-    printf '%s\n' "dataDir=$WORK/data-$1" "clientPort=$1" admin.enableServer=false \
+    printf '%s\n' "dataDir=$WORK/data-$1" "clientPort=$1" admin.enableServer=false "reactorThreads=$REACTORS" \
         authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider >"$WORK/$1.cfg"
     SERVER_JVMFLAGS="$(flags "$2")" spawn "$WORK/$1.log" "${@:3}" "$WORK/$1.cfg"
     for _ in {1..120}; do "$OXKEEPER" 4lw 127.0.0.1 "$1" srvr 2>/dev/null | grep -q Mode && return; sleep 0.5; done

@@ -75,7 +75,7 @@ for setting in plain short other strict; do
     for side in java ours; do
         PORT=$((PORT + 1)) folder="$WORK/$side-$setting"
         mkdir -p "$folder"
-        printf '%s\n' "dataDir=$folder/data" "clientPort=$PORT" admin.enableServer=false \
+        printf '%s\n' "dataDir=$folder/data" "clientPort=$PORT" admin.enableServer=false "reactorThreads=$REACTORS" \
             authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider >"$folder/zoo.cfg"
         command="${SERVER_CMD:-$LIB/java-server}"
         [ $side = ours ] || command="$LIB/java-server"

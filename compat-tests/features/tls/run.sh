@@ -138,7 +138,7 @@ for setting in "${SETTINGS[@]}"; do
         cp "${KEY[$setting]}" "$folder/host.$ending"
         cp trust.pem trust.jks trust.p12 "$folder/"
         {
-            printf '%s\n' tickTime=1000 "dataDir=$folder/data" maxClientCnxns=0 admin.enableServer=false '4lw.commands.whitelist=*' \
+            printf '%s\n' tickTime=1000 "dataDir=$folder/data" maxClientCnxns=0 admin.enableServer=false "reactorThreads=$REACTORS" '4lw.commands.whitelist=*' \
                 serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory \
                 authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider
             lines "$setting" "$folder" "$PORT" "$secure"

@@ -47,7 +47,7 @@ impl Place {
         let tell = |error| format!("{}: {error}", self.home.display());
         fs::create_dir_all(&self.home).map_err(tell)?;
         let text = format!(
-            "tickTime=2000\nmaxSessionTimeout=120000\ndataDir={}\ndataLogDir={}\nclientPort={}\n\
+            "tickTime=2000\nmaxSessionTimeout=120000\ndataDir={}\ndataLogDir={}\nclientPort={}\nreactorThreads=4\n\
              clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n4lw.commands.whitelist=*\n{}",
             self.data.display(),
             self.logs.display(),

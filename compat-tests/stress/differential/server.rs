@@ -66,7 +66,7 @@ impl Server {
         let mut text = format!(
             "tickTime=200\nmaxSessionTimeout=600000\ndataDir={}\nclientPort={}\nclientPortAddress={}\nmaxClientCnxns=0\n\
              admin.enableServer=false\n4lw.commands.whitelist=*\nextendedTypesEnabled=true\nforceSync=no\nwatchCatchUp.maxBytes=0\n\
-             DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n",
+             reactorThreads=4\nDigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n",
             self.data.display(),
             self.address.port(),
             self.address.ip(),

@@ -15,7 +15,7 @@ from client import Gone, Session
 from harness.client import mode, word
 from harness.hosts import run
 from harness.programs import Program
-from harness.server import Server
+from harness.server import REACTORS, Server
 
 QUORUM, ELECTION, CLIENT = 2888, 3888, 2181
 STANDALONE_CLIENT, ADMIN = 2182, 8080
@@ -31,7 +31,7 @@ class Member:
         self.server.data = Path(self.home, "data")
         os.makedirs(f"{folder}/conf", exist_ok=True)
         lines = [f"dataDir={self.home}/data", f"tickTime={tick}", "initLimit=20", "syncLimit=6", f"admin.enableServer={str(kind != 'java').lower()}",
-                 "4lw.commands.whitelist=*", "preAllocSize=1024", "maxClientCnxns=0"]
+                 "4lw.commands.whitelist=*", "preAllocSize=1024", "maxClientCnxns=0", f"reactorThreads={REACTORS}"]
         if n % 2 == 1:
             # The trees are small: as leaders these bring others up to date from their log files, the others copy everything.
             lines.append("snapshotSizeFactor=100")

@@ -93,7 +93,7 @@ def measure(command: list[str], workload: Workload, result: Result) -> None:
         server = Server(Program(tuple(command)), directory)
         ports = Ports(server.port, *free_ports(1))
         admin = {"admin.enableServer": "true", "admin.serverAddress": server.host, "admin.serverPort": ports.admin}
-        server.configure({**SETTINGS, **admin, **workload.settings})
+        server.configure({**SETTINGS, "reactorThreads": None, **admin, **workload.settings})
         # Java gets the heap of zkServer.sh and its optimizing compiler.
         server.environment = {"SERVER_JVMFLAGS": "-Xmx1000m -XX:TieredStopAtLevel=4"}
 

@@ -24,6 +24,7 @@ from .probes import Reader, Rival, Session, Writer
 
 Figures = dict[str, float]
 WARMUP_S, PING_INTERVAL_S, OPENING_THREADS = 5, 10, 20
+DEFAULT_REACTORS = ("reactorThreads=0",)
 
 
 def write_figures(writers: list[Writer] | list[EtcdWriter], sick: int, began: float) -> Figures:
@@ -40,7 +41,7 @@ def write_figures(writers: list[Writer] | list[EtcdWriter], sick: int, began: fl
 
 
 def zookeeper_failure(failure: Failure, seconds: float) -> Figures:
-    with Cluster(OX3, failure.disk) as cluster:
+    with Cluster(OX3, failure.disk, DEFAULT_REACTORS) as cluster:
         leader = cluster.leader()
         follower, healthy = cluster.others(leader)
         sick = leader if failure.on_leader else follower
@@ -103,7 +104,7 @@ def ping_all(clients: list[Future[Client]], pinged: set[Client]) -> None:
 def idle(seconds: float, sessions: int) -> Figures:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    with ThreadPoolExecutor(OPENING_THREADS) as pool, Cluster(OX3) as cluster:
+    with ThreadPoolExecutor(OPENING_THREADS) as pool, Cluster(OX3, extra=DEFAULT_REACTORS) as cluster:
         leader = cluster.leader()
         clients = [pool.submit(Client, cluster.client(n % 3 + 1), 3000 * PING_INTERVAL_S, wait=20) for n in range(sessions)]
         pinged: set[Client] = set()

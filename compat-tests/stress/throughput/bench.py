@@ -50,7 +50,7 @@ async def measure(options: argparse.Namespace, program: programs.Program, load: 
     """Returns the writes per second, or 0 if a request has failed or a connection has closed."""
     delay = faults.delayed(wan, wan.links, options.round_trip_ms / 2000) if wan else nullcontext()
     with tempfile.TemporaryDirectory(prefix="throughput-", dir=options.dir.resolve()) as directory, delay:
-        async with Ensemble(Path(directory), dict.fromkeys(MEMBERS, program), network=wan) as ensemble:
+        async with Ensemble(Path(directory), dict.fromkeys(MEMBERS, program), settings={"reactorThreads": None}, network=wan) as ensemble:
             command = f"bench set {load} -s {ensemble.connect_string()} -t {options.seconds} --warmup {options.warmup} --keep --json --quiet"
             done = await asyncio.to_thread(subprocess.run, [options.oxkeeper, *command.split()], capture_output=True, text=True, check=False)
 

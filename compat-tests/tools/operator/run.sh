@@ -24,7 +24,7 @@ cleanup() {
 config() {
     local dir="$WORK/$1"; shift
     mkdir -p "$dir"
-    { printf 'tickTime=1000\ndataDir=%s/data\nadmin.enableServer=false\n' "$dir"; printf '%s\n' "$@"; } >"$dir/zoo.cfg"
+    { printf 'tickTime=1000\ndataDir=%s/data\nadmin.enableServer=false\nreactorThreads=%s\n' "$dir" "$REACTORS"; printf '%s\n' "$@"; } >"$dir/zoo.cfg"
 }
 # What cannot be the same: paths, ports, process ids, and the lines about a JVM.
 normal() {
