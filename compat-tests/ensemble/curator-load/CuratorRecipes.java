@@ -5,6 +5,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.curator.framework.*;
 import org.apache.curator.framework.recipes.leader.*;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryNTimes;
 
 /**
@@ -13,12 +14,13 @@ import org.apache.curator.retry.RetryNTimes;
  */
 public class CuratorRecipes {
     static final String COUNTER = "/curator/counter";
-    static final AtomicInteger suspended = new AtomicInteger(), leaderships = new AtomicInteger();
+    static final AtomicInteger suspended = new AtomicInteger(), lost = new AtomicInteger(), leaderships = new AtomicInteger();
 
     static CuratorFramework join(String hosts, int timeoutMs) throws Exception {
         CuratorFramework client = CuratorFrameworkFactory.builder().connectString(hosts).sessionTimeoutMs(timeoutMs)
                 .ensembleTracker(false).retryPolicy(new RetryNTimes(50, 200)).build();
         client.getConnectionStateListenable().addListener((ignored, state) -> suspended.addAndGet(state.isConnected() ? 0 : 1));
+        client.getConnectionStateListenable().addListener((ignored, state) -> lost.addAndGet(state == ConnectionState.LOST ? 1 : 0));
         client.start();
         client.blockUntilConnected();
         LeaderLatch latch = new LeaderLatch(client, "/curator/latch");
@@ -60,8 +62,8 @@ public class CuratorRecipes {
         System.out.println("ready");
         Future<Integer> other = ForkJoinPool.commonPool().submit(() -> increment(second, end));
         int increments = increment(first, end) + other.get();
-        System.out.printf("{\"suspended\": %d, \"leaderships\": %d, \"increments\": %d, \"counter\": %d}%n",
-                suspended.get(), leaderships.get(), increments, read(first));
+        System.out.printf("{\"suspended\": %d, \"lost\": %d, \"leaderships\": %d, \"increments\": %d, \"counter\": %d}%n",
+                suspended.get(), lost.get(), leaderships.get(), increments, read(first));
         System.exit(0);
     }
 }
