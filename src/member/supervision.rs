@@ -95,8 +95,10 @@ impl<S: SharedTree> Step<'_, S> {
 
         let Step { role, quorum: Some(quorum), clients, cx, .. } = self else { return };
         quorum.vitals.tick(&facts, &quorum.reports, cx.now);
+
+        // A heartbeat's outputs overtake a barrier, and the status may name an epoch that is not on disk yet.
         let is_behind = quorum.vitals.is_behind(&facts);
-        if cx.status.is_behind != is_behind {
+        if cx.status.is_behind != is_behind && !cx.barrier.is_outstanding() {
             cx.status.is_behind = is_behind;
             cx.emit(Output::Status(*cx.status));
         }

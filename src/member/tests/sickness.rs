@@ -337,3 +337,20 @@ fn a_lagging_member_answers_pings_early_only_while_no_other_member_serves() {
         assert!(ping(&mut world) && !world.is_closed(client));
     }
 }
+
+#[test]
+fn a_leader_whose_disk_hangs_does_not_publish_its_epoch_before_it_is_saved() {
+    let mut world = Setup::ensemble(&[1], &[]).start();
+    world.holds_jobs = true;
+    world.elect(1);
+
+    while world.member.is_blocked() && world.epochs.current == 0 {
+        world.advance(TIMES.sync_ms + 1_000);
+        assert_eq!(world.status.epoch_start, Zxid::ZERO);
+
+        let saves_epoch = |output: &Output| matches!(output, Output::Job(Job::WriteEpoch(EpochFile::Current, _)));
+        world.epochs.current = world.has_output(saves_epoch).into();
+        world.finish_job(Done::Saved);
+    }
+    assert_eq!(world.epochs.current, 1);
+}
