@@ -25,6 +25,7 @@ mod races;
 mod regressions;
 pub mod sequences;
 mod single_faults;
+mod size;
 #[cfg(test)]
 mod tests;
 mod world;

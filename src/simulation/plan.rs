@@ -6,6 +6,7 @@ use super::clients::SUPER_USER;
 use super::drills::Drill;
 use super::inject::{Accident, Kind};
 use super::mild::{self, MildPlan};
+use super::size::Size;
 use crate::config::{Config, Ensemble};
 use crate::consensus::zab::ServerId;
 use crate::disk::{Filling, LogOptions};
@@ -64,6 +65,7 @@ pub struct Plan {
     /// Clients change who votes, who observes and who is a member.
     pub reconfigures: bool,
     pub sessions: Sessions,
+    pub size: Size,
     /// The first snapshot has an ephemeral node without a session.
     pub has_orphan: bool,
     /// Two more voters are added by restarts with a longer server list.
@@ -231,6 +233,7 @@ impl Plan {
             oracle: has_oracle.then(|| random.random_range(0..2)),
             reconfigures,
             sessions,
+            size: Size::draw(random),
             has_orphan,
             grows,
             drill,

@@ -221,7 +221,7 @@ impl World {
         }
         let delay = if matches!(job, Job::ReadOracle) { self.range(0, 2) } else { self.disk_delay(p.n) };
         p.disk.has_been_slow |= delay >= SLOW_MS;
-        self.later(p.n, delay, 0, Task::RunJob(Box::new(job)));
+        self.later(p.n, delay + p.size.job_ms(&job), 0, Task::RunJob(Box::new(job)));
     }
 
     pub(super) fn run_job(&mut self, p: &mut Process, job: Job) -> Result<(), Death> {

@@ -163,8 +163,14 @@ impl World {
 
     pub fn switch_on(&mut self, n: usize) {
         if std::mem::take(&mut self.nodes[n].is_off) {
-            self.within(0, 100, Event::Boot(n));
+            self.boot_within(0, 100, n);
         }
+    }
+
+    /// Starts server `n` after a random delay. Nothing is seen of it until it has loaded its tree.
+    fn boot_within(&mut self, min_ms: i64, max_ms: i64, n: usize) {
+        let load_ms = self.plan.size.tree_ms();
+        self.within(min_ms + load_ms, max_ms + load_ms, Event::Boot(n));
     }
 
     /// The same steps as `Server::start`.
@@ -210,6 +216,7 @@ impl World {
             shared: Shared::new(loaded.tree, reactors),
             reactors: (0..reactors).map(|id| ReactorThread::new(id, settings.clone(), &self.plan)).collect(),
             disk: DiskThreads::new(storage.open_log(self.plan.log, self.random.random(), started.unsaved)),
+            size: self.plan.size,
             purge: None,
             outputs: Vec::new(),
             stall,
@@ -277,7 +284,7 @@ impl World {
         self.close_client_connections(n);
         drop(p);
         let (min_ms, max_ms) = if self.chance(0.3) { (1_000, 4_000) } else { (20, 600) };
-        self.within(min_ms, max_ms, Event::Boot(n));
+        self.boot_within(min_ms, max_ms, n);
     }
 
     pub(super) fn shut_down(&mut self, p: &mut Process, aborts: bool) -> Result<(), Death> {

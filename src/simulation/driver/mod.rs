@@ -22,6 +22,7 @@ pub use reactors::Shared;
 use super::check::RoleView;
 use super::coverage::{Fault, Situation};
 use super::network::{Ballot, LEARNER};
+use super::size::Size;
 use super::world::{Event, World};
 use crate::config::Ensemble;
 use crate::consensus::extension::Extension;
@@ -98,6 +99,7 @@ pub struct Process {
     pub shared: Shared,
     reactors: Vec<ReactorThread>,
     pub disk: DiskThreads,
+    size: Size,
     purge: Option<PurgeJob<SimDisk>>,
     outputs: Vec<Output>,
     stall: Stall,

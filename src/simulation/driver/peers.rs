@@ -40,8 +40,13 @@ pub struct Link {
 
 enum Sending {
     Queued,
-    Log { head: Option<Bytes>, range: (Zxid, Zxid), is_unlimited: bool },
-    Snapshot(SnapshotStream),
+    Log {
+        head: Option<Bytes>,
+        range: (Zxid, Zxid),
+        is_unlimited: bool,
+    },
+    /// With the rest of the time that the nominal size adds.
+    Snapshot(SnapshotStream, i64),
 }
 
 impl Link {
@@ -50,7 +55,7 @@ impl Link {
     }
 
     pub fn sends_snapshot(&self) -> bool {
-        matches!(self.transfer, Some(Sending::Snapshot(_)))
+        matches!(self.transfer, Some(Sending::Snapshot(..)))
     }
 }
 
@@ -243,7 +248,7 @@ impl World {
             }
             Transfer::Snapshot => {
                 self.check().snap_sync(p, id);
-                Sending::Snapshot(SnapshotStream::default())
+                Sending::Snapshot(SnapshotStream::default(), self.plan.size.tree_ms())
             }
         };
         let Some(link) = p.links.get_mut(&id) else { return };
@@ -280,7 +285,7 @@ impl World {
                 }
                 self.report.overtaken += u64::from(!has_head);
             }
-            Sending::Snapshot(mut stream) => {
+            Sending::Snapshot(mut stream, rest_ms) => {
                 let (mut bytes, tree) = (Vec::new(), p.shared.tree.borrow());
                 let has_more = stream.step(&*tree, 1 + self.index(12), &mut bytes);
                 if stream.failure.is_some() && !has_more {
@@ -290,9 +295,10 @@ impl World {
                 let end = (!has_more).then(|| self.check().snapshot_sent(p.n, &tree));
                 self.transmit(wire, MASTER, Message::Snapshot { bytes, end });
                 if has_more {
-                    link.transfer = Some(Sending::Snapshot(stream));
+                    let part_ms = rest_ms / 2;
+                    link.transfer = Some(Sending::Snapshot(stream, rest_ms - part_ms));
                     let pause_ms = if self.is_calm { STREAM_PAUSE_MS } else { self.plan.stream_pause_ms };
-                    self.later(p.n, 0, pause_ms, Task::Transfer(wire));
+                    self.later(p.n, part_ms, part_ms + pause_ms, Task::Transfer(wire));
                     return Ok(());
                 }
             }

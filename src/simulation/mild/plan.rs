@@ -182,6 +182,9 @@ pub fn summary(plan: &Plan, mild: &MildPlan) -> String {
         config.tick_time_ms, config.sync_limit_ticks, mild.round_trip_ms
     );
 
+    if plan.size.znodes > 0 {
+        _ = write!(line, " znodes={}", plan.size.znodes);
+    }
     if mild.round_trip_ms > 0 {
         _ = write!(line, " sites={}", mild.sites);
     }
