@@ -20,8 +20,9 @@ use compact_str::CompactString;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The most reads that one connection's writes may carry. The core executes them under the tree's write lock, and all
-/// their replies are in memory before the client can read the first.
+/// The most reads that one write may carry. The core executes them under the tree's write lock, and all their replies are
+/// in memory before the client can read the first. A reply may outgrow its estimate, so the limit also applies to all
+/// writes of a connection together, unless that connection is delayed: on a slow disk it would pass too few requests.
 const CARRIED_READS_MAX: usize = 32;
 /// Memory for a queued read, in addition to its record.
 const QUEUED_BYTES: usize = 128;
@@ -74,7 +75,7 @@ pub struct WaitingRead {
     /// check, or needs a leader in read-only mode.
     pub refused: Option<ErrorCode>,
     pub(super) since_ms: i64,
-    /// The estimated size of its reply.
+    /// The estimated size of its reply, and its own memory.
     reply_bytes: usize,
     pub(super) dialect: Dialect,
     /// The limits with which the member core executes a multiRead. They are set when a write carries the read.
@@ -323,7 +324,7 @@ impl Connection {
         queue.read_bytes += QUEUED_BYTES + body.len();
         let (dialect, multi_read) = (self.dialect, MultiReadLimits::DEFAULT);
         let growth = queue.largest_write.saturating_mul(keeper::growing_results(dialect, op, body)).min(ANY_SIZE);
-        let reply_bytes = reply_bytes(tree, dialect, op, body, &identities) + growth;
+        let reply_bytes = reply_bytes(tree, dialect, op, body, &identities) + growth + QUEUED_BYTES + body.len();
         let read =
             WaitingRead { xid, op, body: body.into(), identities, refused, since_ms, reply_bytes, dialect, multi_read };
         queue.entries.push_back(Entry::Read(read));
@@ -338,7 +339,7 @@ impl Connection {
             _ => None,
         };
         let waiting = self.queue.entries.iter().rev().map_while(reply_bytes).take(CARRIED_READS_MAX + 1);
-        let carried = (self.queue.carried.len(), self.queue.carried_bytes);
+        let carried = (if self.is_delayed { 0 } else { self.queue.carried.len() }, self.queue.carried_bytes);
         let (count, bytes) = waiting.fold(carried, |(count, bytes), more| (count + 1, bytes + more));
         !self.is_disconnected && self.queue.has_writes() && (count > CARRIED_READS_MAX || bytes > bytes_max)
     }

@@ -196,3 +196,18 @@ fn lease_1_a_standalone_session_outlasts_the_read_timeout_that_a_late_reply_rest
         assert_eq!(sessions.expire(world.now_ms + 2 * TIMEOUT).len(), 1);
     }
 }
+
+#[test]
+fn a_slow_disk_does_not_make_a_silent_backlog_of_small_reads_between_writes() {
+    let (mut world, client) = with_a_node_of(10);
+    let mut socket = [write_of("/a", 10), read_of(OpCode::GET_DATA, "/a")].concat().repeat(3_000);
+
+    let mut replies = 0;
+    while replies < 6_000 {
+        assert!(world.now_ms < TIMEOUT, "{replies} replies");
+        socket.drain(..world.offer(client, &socket));
+        wait(&mut world, SWEEP_MS);
+        world.settle();
+        replies += world.take(client).len();
+    }
+}
