@@ -4,27 +4,71 @@
 //! The backlog is therefore read out of the socket, and any further bytes show that the client lives. If none come for
 //! a session timeout, the connection is closed. The session cannot simply expire: the C client does not ping while it
 //! waits, and counts as connected for as long as replies arrive (LEASE-1). A live client reconnects, and keeps its session.
+//!
+//! Behind a backlog that is too large to be read, old bytes look like new ones. If a rate holds such a backlog up for
+//! several timeouts, the connection is closed too.
 
 use super::connection::{Connection, State};
-use super::limits::Limits;
+use super::limits::{Limits, Resource};
+use super::sweep::is_long_wait;
 
 /// The backlog that is read for one connection. The socket buffers of both hosts usually hold less.
 const BYTES_MAX: usize = 16 << 20;
+/// The session timeouts in which a backlog that hides the client's pings must pass a rate limit.
+const OVERFLOW_TIMEOUTS_MAX: i64 = 3;
+
+/// What is known about a connection's unprocessed input.
+#[derive(Debug, Default)]
+pub(super) struct InputBacklog {
+    /// At the last sweep, it waited for a limit that Apache ZooKeeper lacks.
+    is_limited: bool,
+    /// The bytes at its start that contain no ping. They are whole frames.
+    pub searched_bytes: usize,
+    /// When the server had to stop reading it, and how many bytes of that time are left.
+    overflow_ms: i64,
+    pub overflow_bytes: usize,
+}
+
+impl InputBacklog {
+    pub(super) fn consume(&mut self, bytes: usize) {
+        self.searched_bytes = self.searched_bytes.saturating_sub(bytes);
+        self.overflow_bytes = self.overflow_bytes.saturating_sub(bytes);
+    }
+}
 
 impl Connection {
     /// Runs with each sweep. `is_paced` is true while the next request has a place in a rate limit.
-    pub(super) fn check_backlog(&mut self, is_paced: bool) {
-        let is_limited = is_paced || self.backpressure.waits_for_carried_reads() || self.usage.waits_for_reply_memory();
-        self.has_backlog = is_limited && matches!(self.state, State::Open { .. }) && !self.is_disconnected;
+    pub(super) fn check_backlog(&mut self, is_paced: bool, now_ms: i64) {
+        // Bulk writers always wait for their pool, which needs no further memory while it moves quickly.
+        let latency_ms = self.stats.last_latency_ms.max(now_ms - self.stats.last_response_ms);
+        let is_limited = is_paced
+            || self.backpressure.waits_for_carried_reads()
+            || self.usage.needs(Resource::Output)
+            || self.usage.needs(Resource::Writes) && is_long_wait(latency_ms, self.timeout_ms().into());
+
+        self.backlog.is_limited = is_limited && matches!(self.state, State::Open { .. }) && !self.is_disconnected;
     }
 
     /// Whether more of the backlog is read. One connection leaves room for others.
     pub(super) fn reads_backlog(&self, limits: &Limits) -> bool {
-        self.has_backlog && self.input.len() < BYTES_MAX.min(limits.backlog_room())
+        self.backlog.is_limited && self.input.len() < BYTES_MAX.min(limits.backlog_room())
     }
 
     /// All input that had arrived at `read_until_ms` has been read.
     pub(super) fn has_silent_backlog(&self, read_until_ms: i64) -> bool {
-        self.has_backlog && self.activity.silence_ms(read_until_ms) >= i64::from(self.timeout_ms())
+        self.backlog.is_limited && self.activity.silence_ms(read_until_ms) >= i64::from(self.timeout_ms())
+    }
+
+    /// Runs with each sweep while a rate holds the requests up. Returns whether they have hidden the pings for too long.
+    pub(super) fn check_overflow(&mut self, limits: &Limits, now_ms: i64) -> bool {
+        if !self.is_delayed || self.listens_for_pings(limits) {
+            return false;
+        }
+
+        if self.backlog.overflow_bytes == 0 {
+            self.backlog.overflow_ms = now_ms;
+            self.backlog.overflow_bytes = self.input.len();
+        }
+        now_ms - self.backlog.overflow_ms >= OVERFLOW_TIMEOUTS_MAX * i64::from(self.timeout_ms())
     }
 }

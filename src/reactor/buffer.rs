@@ -165,8 +165,13 @@ impl Buffer {
         Ok(taken)
     }
 
-    /// Removes a part of [`Buffer::waiting`]. Only the bytes in front of it are moved.
+    /// Removes a part of [`Buffer::waiting`]. Only the bytes on its shorter side are moved.
     pub(super) fn remove(&mut self, part: Range<usize>) {
+        if part.start > self.len() / 2 {
+            self.bytes.drain(self.consumed + part.start..self.consumed + part.end);
+            return;
+        }
+
         self.bytes[self.consumed..].copy_within(..part.start, part.len());
         self.consume(part.len());
     }

@@ -14,7 +14,8 @@
 //! - `IdleTimeout` applies after `nio.sessionlessCnxnTimeout` without a session. With a session, it applies after twice
 //!   the longer of that and the session timeout, so the session normally expires first.
 //! - `UnreadReplies` and `IncompleteRequest` apply only if a stalled client holds memory that other clients need.
-//! - `SilentBacklog` applies after a session timeout without new bytes (`reactor::backlog`).
+//! - `SilentBacklog` applies after a session timeout without new bytes, or after three if the backlog hides them
+//!   (`reactor::backlog`).
 
 use tracing::Level;
 
@@ -71,7 +72,7 @@ reasons! {
     UnreadReplies = "unread_replies", INFO, "it does not read its replies";
     UnreadEvents = "unread_events", INFO, "it does not read its watch events";
     IncompleteRequest = "incomplete_request", INFO, "it does not complete a large request";
-    SilentBacklog = "silent_backlog", WARN, "its requests wait for a limit, and it has sent nothing for a session timeout";
+    SilentBacklog = "silent_backlog", WARN, "its requests wait for a limit, and the server has long seen no sign that it is alive";
     RepliesTooLarge = "replies_too_large", WARN, "the replies to its pipelined reads are too large";
     TooManyWatches = "too_many_watches", INFO, "its watches take too much memory";
     SocketError = "socket_error", INFO, "the server cannot register the socket";

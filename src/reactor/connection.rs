@@ -2,6 +2,7 @@
 //! module that maintains it.
 
 use super::activity::Activity;
+use super::backlog::InputBacklog;
 use super::buffer::Buffer;
 use super::handshake::Handshake;
 use super::identities::Principal;
@@ -91,8 +92,7 @@ pub struct Connection {
     pub(super) queue: RequestQueue,
     /// Its requests have waited for so long that pings may overtake them (see `pings.rs`).
     pub(super) is_delayed: bool,
-    /// See `backlog.rs`.
-    pub(super) has_backlog: bool,
+    pub(super) backlog: InputBacklog,
 
     pub(super) output: Buffer,
     /// The last write to the socket left some of the output unsent.
@@ -129,7 +129,7 @@ impl Connection {
             backpressure: Backpressure::default(),
             queue: RequestQueue::default(),
             is_delayed: false,
-            has_backlog: false,
+            backlog: InputBacklog::default(),
             output: Buffer::default(),
             is_socket_full: false,
             reads_slowly: false,

@@ -271,6 +271,9 @@ impl Reactor {
             input.append_input(bytes, connection.usage.frame_reserved());
             let used = self.process_frames(tree, number, input.waiting(), load, now_ms, turn);
             input.consume(used);
+            if let Some(connection) = self.connections.get_mut(number) {
+                connection.backlog.consume(used);
+            }
         }
         let is_paused = self.mode.is_paused();
         // An idle connection owns no buffer.

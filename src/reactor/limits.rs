@@ -93,9 +93,9 @@ impl Usage {
         self.waits_for.is_some()
     }
 
-    /// Whether the next request waits for memory for its reply, or has just been granted it.
-    pub(super) fn waits_for_reply_memory(&self) -> bool {
-        matches!(self.waits_for.or(self.granted), Some((Resource::Output, _)))
+    /// Whether the next request waits for this pool, or has just been granted space in it.
+    pub(super) fn needs(&self, resource: Resource) -> bool {
+        self.waits_for.or(self.granted).is_some_and(|(needed, _)| needed == resource)
     }
 
     /// Makes the next request wait outside any pool, until [`Usage::cancel_wait`].

@@ -8,12 +8,12 @@
 
 use super::connection::{Connection, State};
 use super::input::Backpressure;
-use super::limits::{Limits, TIGHT_INPUT};
+use super::limits::{Limits, Resource, TIGHT_INPUT};
 use super::{HEADER, Number, Reactor, op_of};
 use crate::wire::proto::{ErrorCode, OpCode};
 
 pub(super) const PING_XID: i32 = -2;
-/// How far behind a waiting request a ping is looked for.
+/// How far behind a waiting request the socket is read, to find a ping.
 const LOOK_AHEAD_BYTES: usize = 256 << 10;
 
 /// The first frame with its length field, if it is complete.
@@ -22,18 +22,15 @@ fn first_frame(input: &[u8]) -> Option<&[u8]> {
     input.get(..size_of::<i32>() + length)
 }
 
-/// The position of the first ping in `input`, which starts with a frame.
-fn find_ping(input: &[u8]) -> Option<usize> {
-    let end = first_frame(input)?.len() + LOOK_AHEAD_BYTES;
-    let mut position = 0;
-    while position < end {
-        let frame = first_frame(&input[position..])?;
+/// Advances `position`, which is the start of a frame, to the next ping or to the end of the complete frames.
+fn find_ping(input: &[u8], position: &mut usize) -> bool {
+    while let Some(frame) = input.get(*position..).and_then(first_frame) {
         if frame.len() == HEADER && op_of(&frame[size_of::<i32>()..]) == Some(OpCode::PING) {
-            return Some(position);
+            return true;
         }
-        position += frame.len();
+        *position += frame.len();
     }
-    None
+    false
 }
 
 impl Connection {
@@ -46,16 +43,20 @@ impl Connection {
     /// Whether it has had no reply for a whole session timeout, for lack of this server's memory.
     fn is_starved(&self, now_ms: i64) -> bool {
         let unanswered_ms = self.activity.waited_ms(now_ms).unwrap_or(0).min(now_ms - self.stats.last_response_ms);
-        self.usage.waits_for_reply_memory() && unanswered_ms >= i64::from(self.timeout_ms())
+        self.usage.needs(Resource::Output) && unanswered_ms >= i64::from(self.timeout_ms())
     }
 
     /// Removes a ping from the unprocessed input. Returns false if there is none.
     fn take_buffered_ping(&mut self, limits: &mut Limits) -> bool {
         // While a request is being discarded, the input does not start with a frame.
-        let Some(position) = find_ping(self.input.waiting()).filter(|_| self.oversize.is_none()) else { return false };
+        if self.oversize.is_some() || !find_ping(self.input.waiting(), &mut self.backlog.searched_bytes) {
+            return false;
+        }
 
+        let position = self.backlog.searched_bytes;
         let mut input = limits.take_input(self);
         input.remove(position..position + HEADER);
+        self.backlog.overflow_bytes = self.backlog.overflow_bytes.min(input.len());
         if input.is_empty() {
             self.backpressure = Backpressure::default();
         } else if position == 0 {

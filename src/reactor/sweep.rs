@@ -17,6 +17,10 @@ const INTERVAL_MAX_MS: i64 = 1_000;
 /// A connection is *delayed* when its requests have waited for the server for this share of its session timeout.
 const DELAYED_PERCENT: i64 = 5;
 
+pub(super) fn is_long_wait(waited_ms: i64, timeout_ms: i64) -> bool {
+    waited_ms >= timeout_ms * DELAYED_PERCENT / 100
+}
+
 impl Connection {
     /// Whether the server's own limits keep it from taking the next request.
     fn is_held_up(&self, is_paused: bool) -> bool {
@@ -90,7 +94,8 @@ impl Reactor {
             }
 
             connection.queue.trim();
-            connection.check_backlog(self.pacer.has_reservation(number));
+            let is_paced = self.pacer.has_reservation(number);
+            connection.check_backlog(is_paced, now_ms);
 
             let is_withheld = self.withheld.contains(number);
             let waits = connection.waits_for_server();
@@ -110,11 +115,13 @@ impl Reactor {
             } else if !is_paused && (waited_ms.is_some() && connection.is_delayed || waits_for_lease) {
                 connection.excuse_silence(true, now_ms);
             }
-            if !is_paused && connection.has_silent_backlog(last_sweep_ms) {
+
+            let hides_pings = is_paced && connection.check_overflow(&self.limits, now_ms);
+            if !is_paused && (hides_pings || connection.has_silent_backlog(last_sweep_ms)) {
                 silent.push(number);
             }
 
-            connection.is_delayed = waited_ms.is_some_and(|ms| ms >= timeout_ms * DELAYED_PERCENT / 100);
+            connection.is_delayed = waited_ms.is_some_and(|ms| is_long_wait(ms, timeout_ms));
             if connection.is_delayed && !is_paused {
                 delayed.push(number);
             }

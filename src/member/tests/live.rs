@@ -93,8 +93,34 @@ fn the_backlog_of_a_frozen_client_does_not_keep_its_session() {
 }
 
 #[test]
-fn a_backlog_closes_no_client_that_pings_or_whose_pings_cannot_be_read_or_that_is_served_in_time() {
-    for reads in [15_000, 500_000] {
+fn a_backlog_that_is_too_large_to_be_read_does_not_keep_its_session_either() {
+    let (lasted_ms, reason) = fate_of_backlog(500_000, false);
+    assert!((4 * TIMEOUT..5 * TIMEOUT).contains(&lasted_ms), "{lasted_ms} ms");
+    assert_eq!(reason, Some(CloseReason::SilentBacklog));
+}
+
+#[test]
+fn each_ping_behind_a_long_backlog_is_answered_once() {
+    let mut world = World::new();
+    let client = world.connect(0);
+    world.reload(1, true);
+
+    let reads = super::heavy::read_of(OpCode::EXISTS, "/").repeat(30_000);
+    let mut socket = Vec::new();
+    for _ in 0..4 {
+        socket.extend([&reads[..], &request(-2, OpCode::PING, &Raw(Vec::new())), &reads[..18]].concat());
+        for _ in 0..4 {
+            socket.drain(..world.offer(client, &socket));
+            world.pace(250);
+            world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
+        }
+        assert_eq!(xids(&world.take(client)).iter().filter(|xid| **xid == -2).count(), 1);
+    }
+}
+
+#[test]
+fn a_backlog_closes_no_client_that_pings_or_that_is_served_in_time() {
+    for reads in [15_000, 200_000] {
         assert_eq!(fate_of_backlog(reads, true), (5 * TIMEOUT, None), "{reads} reads");
     }
     assert_eq!(fate_of_backlog(550, false).1, Some(CloseReason::SessionExpired));

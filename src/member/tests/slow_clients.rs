@@ -211,3 +211,19 @@ fn a_slow_disk_does_not_make_a_silent_backlog_of_small_reads_between_writes() {
         replies += world.take(client).len();
     }
 }
+
+#[test]
+fn large_writes_that_wait_for_their_pool_keep_only_a_client_that_may_be_alive() {
+    for (writes, pings, stays) in [(12, false, false), (12, true, true), (40, false, true)] {
+        let (mut world, client) = with_a_node_of(0);
+        let mut socket = write_of("/a", 1_000_000).repeat(writes);
+
+        for _ in 0..16 {
+            socket.extend(ping().repeat(pings.into()));
+            socket.drain(..world.offer(client, &socket));
+            wait(&mut world, TIMEOUT / 4);
+            world.take(client);
+        }
+        assert_eq!(world.is_closed(client), !stays, "{writes}, {pings}");
+    }
+}
