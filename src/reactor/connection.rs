@@ -11,6 +11,7 @@ use super::keeper::{Dialect, Framing, HugeReply};
 use super::limits::Usage;
 use super::oversize::Oversize;
 use super::queue::RequestQueue;
+use super::reading::Reading;
 use super::receipts::Receipts;
 use super::send_queue::SendSlot;
 use super::{ByNumber, CloseReason, Number};
@@ -97,8 +98,7 @@ pub struct Connection {
     pub(super) output: Buffer,
     /// The last write to the socket left some of the output unsent.
     pub(super) is_socket_full: bool,
-    /// Since the connection was last idle, a reply has stayed unsent from one sweep to the next.
-    pub(super) reads_slowly: bool,
+    pub(super) reading: Reading,
     pub(super) send_slot: SendSlot,
     pub(super) receipts: Receipts,
 
@@ -132,7 +132,7 @@ impl Connection {
             backlog: InputBacklog::default(),
             output: Buffer::default(),
             is_socket_full: false,
-            reads_slowly: false,
+            reading: Reading::default(),
             send_slot: SendSlot::default(),
             receipts: Receipts::default(),
             usage: Usage::default(),

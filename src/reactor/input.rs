@@ -232,6 +232,7 @@ impl Reactor {
             // A client that pings without reading frees no memory.
             if !bytes.is_empty() && !connection.is_socket_full {
                 connection.activity.mark_progress();
+                connection.note_sign_of_reading(bytes);
             }
             is_fresh = matches!(connection.state, State::Fresh);
             translated = connection.framing.as_mut().map(|framing| framing.translate_input(bytes));

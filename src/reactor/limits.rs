@@ -331,12 +331,12 @@ impl Limits {
 
     /// The largest reply that a connection may get now. A request that is not pipelined may proceed until the pool
     /// holds twice its limit, so that a synchronous client does not queue behind clients that never read their replies.
-    /// Once such clients have extended the pool, a client that reads promptly may pipeline into half of that reserve.
+    /// Once such clients have extended the pool, pipelined requests may use a part of that reserve.
     pub(super) fn reply_max(&self, connection: &Connection, is_last: bool) -> usize {
         let pool = self.pool(Resource::Output);
         let reserve = match is_last {
             true => Some(pool.max),
-            false => (pool.extension > 0 && !connection.reads_slowly).then_some(pool.max / 2),
+            false => connection.reading.part_of(pool.max).filter(|_| pool.extension > 0),
         };
 
         let has_reserve = connection.output.is_empty() && reserve.is_some_and(|bytes| pool.has_space(pool.max + bytes));

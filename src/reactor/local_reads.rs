@@ -154,6 +154,7 @@ impl Reactor {
             self.log.large_replies.check(connection, Some(op), size, path, now_ms);
             connection.usage.consume_grant();
             connection.activity.mark_progress();
+            connection.reading.note_large_reply();
             if let Some((at, body)) = omitted {
                 self.limits.put_shared(connection, at..at, body);
             } else if may_share && size <= keeper::ORDINARY_BYTES_MAX {

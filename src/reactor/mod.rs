@@ -49,6 +49,7 @@ mod pings;
 mod pool;
 mod queue;
 mod read;
+mod reading;
 mod receipts;
 mod reload;
 mod reply;

@@ -88,9 +88,6 @@ impl Reactor {
             // many such connections may become writable at once.
             if connection.is_socket_full {
                 connection.activity.mark_heavy(now_ms + 2 * HEAVY_MS);
-                connection.reads_slowly |= connection.stats.last_response_ms <= last_sweep_ms;
-            } else {
-                connection.reads_slowly &= connection.waits_for_server();
             }
 
             connection.queue.trim();
@@ -99,6 +96,7 @@ impl Reactor {
 
             let is_withheld = self.withheld.contains(number);
             let waits = connection.waits_for_server();
+            connection.check_reading(waits, last_sweep_ms);
             if waits || is_withheld {
                 connection.activity.mark_progress();
                 queued_input += self.limits.counted(connection, Resource::Input);

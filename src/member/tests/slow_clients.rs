@@ -100,6 +100,16 @@ fn frozen_readers_that_have_used_up_their_memory_do_not_block_a_client_that_pipe
     world.offer(healthy, &reads);
     assert!((0..4).all(|_| read(&mut world, healthy, usize::MAX) > 500_000));
 
+    // More clients freeze, and fill their part of the reserve. A live newcomer is served once it has pinged.
+    let newcomers = crowd(&mut world, 20);
+    newcomers.iter().for_each(|client| _ = world.offer(*client, &reads));
+    world.offer(healthy, &reads);
+    assert!((0..4).all(|_| read(&mut world, healthy, usize::MAX) > 500_000));
+
+    assert_eq!(read(&mut world, newcomers[19], usize::MAX), 0);
+    world.turn(0, Some((newcomers[19].number, &ping())));
+    assert!((0..4).all(|_| read(&mut world, newcomers[19], usize::MAX) > 500_000));
+
     // A slow reader does not overtake those that wait.
     assert_eq!([(); 2].map(|()| read(&mut world, frozen[0], usize::MAX) > 0), [true, false]);
 }
@@ -225,5 +235,25 @@ fn large_writes_that_wait_for_their_pool_keep_only_a_client_that_may_be_alive() 
             world.take(client);
         }
         assert_eq!(world.is_closed(client), !stays, "{writes}, {pings}");
+    }
+}
+
+#[test]
+fn only_a_member_stops_hiding_a_wait_for_its_memory_and_only_after_a_timeout() {
+    for is_member in [false, true] {
+        let mut world = if is_member { World::sole_leader() } else { World::new() };
+        with_little_memory(&mut world.reactors[0]);
+        let readers = crowd(&mut world, 40);
+        world.offer(readers[0], &write_of("/", 1_000_000));
+        world.settle();
+        world.take(readers[0]);
+        readers.iter().for_each(|client| _ = world.offer(*client, &read_of(OpCode::GET_DATA, "/")));
+
+        let all_received = [(); 6].map(|()| {
+            readers.iter().for_each(|client| _ = world.offer(*client, &ping()));
+            wait(&mut world, TIMEOUT / 4);
+            readers.iter().filter(|client| read(&mut world, **client, 100) > 0).count() == readers.len()
+        });
+        assert_eq!([all_received[3], all_received[5]], [true, !is_member]);
     }
 }
