@@ -45,7 +45,7 @@ impl<S: SharedTree> Step<'_, S> {
             // A leader that saves a configuration on a slow disk is not silent.
             leading.report_to_learners(quorum, &mut self.cx);
         }
-        self.watch_health();
+        self.watch_health(is_blocked);
 
         let decision_ms = self.quorum.as_ref().and_then(|it| it.failover.deadline()).filter(|at_ms| *at_ms > now_ms);
         self.timers.next_heartbeat_ms = earliest([decision_ms, Some(now_ms + self.cx.settings.health.heartbeat_ms)]);
@@ -88,7 +88,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.perform(out);
     }
 
-    fn watch_health(&mut self) {
+    fn watch_health(&mut self, is_blocked: bool) {
         let Some(view) = self.view() else { return };
         let facts = view.health_facts();
         let unproven_ms = self.cx.now.silence_ms(view.current_ms());
@@ -98,7 +98,7 @@ impl<S: SharedTree> Step<'_, S> {
 
         // A heartbeat's outputs overtake a barrier, and the status may name an epoch that is not on disk yet.
         let is_behind = quorum.vitals.is_behind(&facts);
-        if cx.status.is_behind != is_behind && !cx.barrier.is_outstanding() {
+        if cx.status.is_behind != is_behind && !is_blocked {
             cx.status.is_behind = is_behind;
             cx.emit(Output::Status(*cx.status));
         }
