@@ -49,8 +49,8 @@ impl World {
         loop {
             let reactor = &self.reactors[0];
             let count = match () {
-                () if reactor.can_resume(client.number, 0) => 0,
-                () if taken == bytes.len() || !reactor.wants_input(client.number, 0) => return taken,
+                () if reactor.can_resume(client.number, self.outstanding()) => 0,
+                () if taken == bytes.len() || !reactor.wants_input(client.number, self.outstanding()) => return taken,
                 () => reactor.read_max(client.number).min(64 << 10).min(bytes.len() - taken),
             };
             self.turn(0, Some((client.number, &bytes[taken..taken + count])));

@@ -109,12 +109,14 @@ fn each_ping_behind_a_long_backlog_is_answered_once() {
     let mut socket = Vec::new();
     for _ in 0..4 {
         socket.extend([&reads[..], &request(-2, OpCode::PING, &Raw(Vec::new())), &reads[..18]].concat());
+        let mut replies = Vec::new();
         for _ in 0..4 {
             socket.drain(..world.offer(client, &socket));
             world.pace(250);
+            replies.extend(world.take(client));
             world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
         }
-        assert_eq!(xids(&world.take(client)).iter().filter(|xid| **xid == -2).count(), 1);
+        assert_eq!(replies.iter().filter(|reply| reply.xid == -2).count(), 1);
     }
 }
 
