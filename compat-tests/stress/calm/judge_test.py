@@ -75,6 +75,13 @@ class JudgeTest(unittest.TestCase):
         self.assertFalse(is_traded(wait, "falling-behind", [1], 60, amount=3.2))
         self.assertFalse(is_traded(wait, "lag", [1, 2, 3], 60, amount=0.6))
 
+    def test_a_ping_may_time_out_while_a_paused_member_renews_its_lease(self) -> None:
+        timed_out = replace(CLOSED, at_s=5.4, detail="read timeout")
+        self.assertTrue(is_traded(timed_out, "pause", [1], 3.2))
+        self.assertFalse(is_traded(timed_out, "pause", [1], 2.5))
+        self.assertFalse(is_traded(timed_out, "stall", [1], 3.2))
+        self.assertFalse(is_traded(replace(timed_out, detail="closed by the server"), "pause", [1], 3.2))
+
     def test_a_slow_rejoin_must_end_and_follow_an_early_election(self) -> None:
         lag = Injection("lag", [3], 3, 2, 60, 1.1)
         slow = Outcome([Harm("closed", "a", at_s=15, member=3, timeout_s=30)], [lag], elections=1, absences=[Absence(3, 3, 15)])

@@ -85,6 +85,12 @@ def lease_closes(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     # Express heartbeats pass the transactions that queue for a member that is behind.
     delayed = replace(outcome, injections=[each for each in outcome.injections if "behind" not in each.kind])
     starved = [(begin + harm.timeout_s * LEASE_CLOSE_SHARE, end) for begin, end in lapses(plan, delayed, harm, LEASE_WAIT_SHARE)]
+
+    # A paused member is silent from the beginning, and not only when the lease has lapsed.
+    paused = replace(outcome, injections=[each for each in outcome.injections if each.kind == "pause" and harm.member in each.members])
+    if harm.detail == "read timeout":
+        starved += [(begin + harm.timeout_s / 3, end) for begin, end in lapses(plan, paused, harm, LEASE_WAIT_SHARE)]
+
     return any(begin <= harm.at_s <= end for begin, end in [*starved, *lapses(plan, outcome, harm, LEASE_CLOSE_SHARE)])
 
 
