@@ -4,6 +4,8 @@ import unittest
 from dataclasses import replace
 from pathlib import Path
 
+from harness.site import Site
+
 from .draw import MAIN_TROUBLES, draw
 from .judge import repeated, untraded
 from .outcome import Absence, Harm, Injection, Outcome
@@ -81,6 +83,14 @@ class JudgeTest(unittest.TestCase):
         self.assertFalse(is_traded(timed_out, "pause", [1], 2.5))
         self.assertFalse(is_traded(timed_out, "stall", [1], 3.2))
         self.assertFalse(is_traded(replace(timed_out, detail="closed by the server"), "pause", [1], 3.2))
+
+    def test_a_rate_keeps_only_the_lock_of_a_frozen_owner_and_for_two_timeouts(self) -> None:
+        rated = replace(PLAN, site=Site(subtree_rate=100))
+        lock = Harm("dead-lock", "frozen-owner-2-0", at_s=2, seconds=15, member=1, timeout_s=6)
+        self.assertFalse(untraded(rated, outcome(lock), [outcome()]))
+        self.assertTrue(untraded(PLAN, outcome(lock), [outcome()]))
+        for other in (replace(lock, seconds=17), replace(lock, subject="a")):
+            self.assertTrue(untraded(rated, outcome(other), [outcome()]))
 
     def test_a_slow_rejoin_must_end_and_follow_an_early_election(self) -> None:
         lag = Injection("lag", [3], 3, 2, 60, 1.1)

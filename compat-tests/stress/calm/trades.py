@@ -20,6 +20,8 @@ RECONNECT_S = 3
 CATCH_UP_S = 3
 # Both servers expire sessions at the next tick.
 TICK_S = 2
+# A member looks for silent clients only from time to time.
+SWEEP_S = 1
 # The rivals look at the locks only from time to time.
 POLLING_S = 1
 SILENCES = ("pause", "stall", "cut", "mute")
@@ -120,6 +122,12 @@ def early_election_keeps_lock(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     return harm.at_s + harm.seconds <= free_at_s + POLLING_S
 
 
+def backlog_keeps_lock(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    """A client whose requests wait for a rate is closed after one timeout of silence, and expires after another."""
+    has_rate = bool(plan.site.subtree_rate or plan.site.address_rate) and harm.member not in plan.java_members
+    return has_rate and harm.subject.startswith("frozen-owner") and harm.seconds <= 2 * harm.timeout_s + TICK_S + SWEEP_S + POLLING_S
+
+
 def rejoins_slowly(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     """Whether the harm falls into an early election, which a slow link or disk has made long for the client's member.
 
@@ -157,6 +165,7 @@ class Trade:
 
 TRADES = [
     Trade("dead-lock", "a dead client's lock stays longer after an early election", early_election_keeps_lock),
+    Trade("dead-lock", "a frozen client's lock stays for two timeouts while its requests wait for a rate", backlog_keeps_lock),
     Trade("closed", "a connection closes because its lease ran out", lease_closes),
     Trade("wait", "replies wait for a lease", lease_delays),
     Trade("closed", "a connection closes because its member rejoins slowly after an early election", rejoins_slowly),
