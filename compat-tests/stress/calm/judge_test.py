@@ -92,6 +92,13 @@ class JudgeTest(unittest.TestCase):
         for other in (replace(lock, seconds=17), replace(lock, subject="a")):
             self.assertTrue(untraded(rated, outcome(other), [outcome()]))
 
+    def test_a_lag_excuses_a_long_wait_only_if_no_member_can_give_a_lease(self) -> None:
+        wait = replace(CLOSED, kind="wait", at_s=3, seconds=61, timeout_s=6)
+        self.assertTrue(is_traded(wait, "lag", [3], 60, amount=1))
+        self.assertFalse(is_traded(wait, "lag", [1], 60, amount=1))
+        for other in (replace(wait, timeout_s=10), replace(wait, seconds=70), replace(wait, kind="expired")):
+            self.assertFalse(is_traded(other, "lag", [3], 60, amount=1))
+
     def test_a_slow_rejoin_must_end_and_follow_an_early_election(self) -> None:
         lag = Injection("lag", [3], 3, 2, 60, 1.1)
         slow = Outcome([Harm("closed", "a", at_s=15, member=3, timeout_s=30)], [lag], elections=1, absences=[Absence(3, 3, 15)])

@@ -27,19 +27,27 @@ POLLING_S = 1
 SILENCES = ("pause", "stall", "cut", "mute")
 
 
+def lagging_round_trips(plan: Plan, lag: Injection, member: int) -> int:
+    """A confirmation takes one round trip to the leader, and one from the leader to its quorum."""
+    hits_leader = lag.leader in lag.members
+    return (member != lag.leader and (member in lag.members or hits_leader)) + (hits_leader or hits_quorum(plan, lag))
+
+
+def hits_quorum(plan: Plan, injection: Injection) -> bool:
+    return 2 * sum(n <= plan.voters for n in injection.members) >= plan.voters
+
+
 def unconfirmed_s(plan: Plan, injection: Injection, member: int) -> float:
     """By how much one trouble can age the member's last confirmation. Disks and load on the leader excuse nothing."""
     hits_member = member in injection.members
     hits_leader = injection.leader in injection.members
-    hits_quorum = 2 * sum(n <= plan.voters for n in injection.members) >= plan.voters
 
     if injection.kind == "behind":
         return injection.amount if hits_member else 0
     if injection.kind == "falling-behind":
         return injection.seconds * max(0, 1 - 1 / injection.amount) if hits_member else 0
     if injection.kind == "lag":
-        # One round trip to the leader, and one from the leader to its quorum.
-        round_trips = (member != injection.leader and (hits_member or hits_leader)) + (hits_leader or hits_quorum)
+        round_trips = lagging_round_trips(plan, injection, member)
         # When the delay jumps, TCP times out and shrinks its window, which costs one more.
         return 2 * injection.amount * (round_trips + bool(round_trips))
     if injection.kind not in (*SILENCES, "kill", "stop"):
@@ -47,7 +55,7 @@ def unconfirmed_s(plan: Plan, injection: Injection, member: int) -> float:
 
     # TCP doubles the time between retransmissions.
     silence_s = injection.seconds * (2 if injection.kind in ("cut", "mute") else 1)
-    if hits_member or hits_quorum:
+    if hits_member or hits_quorum(plan, injection):
         return silence_s
     if hits_leader:
         # With Java members there is no early election. A new leader needs about eight round trips.
@@ -96,11 +104,14 @@ def lease_closes(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     return any(begin <= harm.at_s <= end for begin, end in [*starved, *lapses(plan, outcome, harm, LEASE_CLOSE_SHARE)])
 
 
+def known_members(plan: Plan, harm: Harm) -> list[int]:
+    is_pinned = any(client.pinned and client.name == harm.subject for client in plan.clients)
+    return [harm.member] if is_pinned else list(plan.members)
+
+
 def lease_wait_max_s(plan: Plan, outcome: Outcome, harm: Harm) -> float:
     """However long a trouble lasts, a lease ends within the timeout. A new one takes two confirmations, on the best known member."""
-    is_pinned = any(client.pinned and client.name == harm.subject for client in plan.clients)
-    known = [harm.member] if is_pinned else plan.members
-    age_s = min(sum(unconfirmed_s(plan, each, member) for each in outcome.injections) for member in known)
+    age_s = min(sum(unconfirmed_s(plan, each, member) for each in outcome.injections) for member in known_members(plan, harm))
     return harm.timeout_s + RECONNECT_S + 2 * age_s
 
 
@@ -110,6 +121,20 @@ def lease_delays(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
 
     periods = lapses(plan, outcome, harm, LEASE_WAIT_SHARE)
     return any(begin <= harm.at_s and harm.at_s + harm.seconds <= end + RECONNECT_S for begin, end in periods)
+
+
+def lag_prevents_lease(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    """Whether the wait ends with a lag under which every member that the client knows gets its confirmations too late."""
+    for lag in outcome.injections:
+        if lag.kind != "lag" or harm.at_s < lag.at_s - HEARTBEATS_S:
+            continue
+
+        round_trips = min(lagging_round_trips(plan, lag, member) for member in known_members(plan, harm))
+        age_s = round_trips * (2 * lag.amount + plan.round_trip_ms / 1000)
+        end_s = lag.at_s + lag.seconds + age_s + RECONNECT_S
+        if age_s > LEASE_WAIT_SHARE * harm.timeout_s and harm.at_s + harm.seconds <= end_s:
+            return True
+    return False
 
 
 def early_election_keeps_lock(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
@@ -168,6 +193,7 @@ TRADES = [
     Trade("dead-lock", "a frozen client's lock stays for two timeouts while its requests wait for a rate", backlog_keeps_lock),
     Trade("closed", "a connection closes because its lease ran out", lease_closes),
     Trade("wait", "replies wait for a lease", lease_delays),
+    Trade("wait", "replies wait until a lag ends, because no member can give so short a lease", lag_prevents_lease),
     Trade("closed", "a connection closes because its member rejoins slowly after an early election", rejoins_slowly),
     Trade("wait", "replies wait because their member rejoins slowly after an early election", rejoins_slowly),
 ]
