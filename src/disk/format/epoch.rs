@@ -58,6 +58,7 @@ pub fn read_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile) -> Result<Op
 /// Replaces an epoch file atomically and durably.
 pub fn write_epoch<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile, epoch: i64) -> Result<(), StoreError> {
     let path = which.path(dirs);
+    watermark::epoch_will_change(disk, dirs, which, epoch);
     replace_small(disk, &path, epoch.to_string().as_bytes()).map_err(StoreError::io(&path, "write the epoch"))?;
     watermark::epochs_changed(disk, dirs);
     Ok(())

@@ -393,6 +393,17 @@ pub(crate) fn forget<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreError> {
     disk.sync_dir(&dirs.logs).map_err(StoreError::io(&dirs.logs, "sync the directory"))
 }
 
+/// To be called before an epoch file is written. Otherwise a crash right after that write would look as if another
+/// implementation had raised the epoch, and the next start would not notice a missing log.
+pub(super) fn epoch_will_change<D: Disk>(disk: &D, dirs: &Dirs, which: EpochFile, epoch: i64) {
+    let (accepted, current) = epochs(disk, dirs);
+    let raised = match which {
+        EpochFile::Accepted => (accepted.max(epoch), current),
+        EpochFile::Current => (accepted, current.max(epoch)),
+    };
+    update(disk, dirs, Line::Epochs, raised);
+}
+
 /// To be called after an epoch file has been written.
 pub(super) fn epochs_changed<D: Disk>(disk: &D, dirs: &Dirs) {
     update(disk, dirs, Line::Epochs, epochs(disk, dirs));
@@ -450,6 +461,28 @@ pub(super) fn remedy_if_intended(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::{SimDisk, write_epoch};
+
+    #[test]
+    fn a_kill_while_an_epoch_is_written_keeps_the_last_durable_transaction() {
+        let dirs = Dirs::new(Path::new("/data"), None);
+        let last = Some(Durable { zxid: Zxid::new(1, 5), time_ms: 7 });
+
+        for which in [EpochFile::Accepted, EpochFile::Current] {
+            for calls in 0..12 {
+                let disk = SimDisk::new(0);
+                disk.install(&which.path(&dirs), b"1".into());
+                Watermark { last, ..Watermark::default() }.write(&disk, &dirs).unwrap();
+
+                disk.burn_fuse(calls);
+                let is_written = write_epoch(&disk, &dirs, which, 2).is_ok() && !disk.is_dead();
+                assert!(is_written || calls < 11);
+
+                disk.orphan_files();
+                assert_eq!(Watermark::read(&disk, &dirs).last, last, "{which:?} after {calls} calls");
+            }
+        }
+    }
 
     #[test]
     fn a_line_with_any_flipped_bit_states_nothing() {
