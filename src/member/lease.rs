@@ -167,6 +167,8 @@ pub(super) struct Leases {
     /// The time that the newest express heartbeat of this role proves, and whether the leases have yet to get it.
     prolonged_ms: Option<i64>,
     is_prolongation_new: bool,
+    /// The latest time that a proof of any role has shown.
+    latest_proof_ms: i64,
     round_trip: SteadyDelay<2>,
     /// The age of proofs when they take effect.
     transit: SteadyDelay<8>,
@@ -182,6 +184,7 @@ impl Leases {
     pub fn begin_role(&mut self, terms: Terms, proof: Option<Proof>) {
         self.terms = terms;
         self.proof = proof;
+        self.latest_proof_ms = self.latest_proof_ms.max(proof.map_or(0, |proof| proof.at_ms));
         self.prolonged_ms = None;
         self.waiting.clear();
         self.releases.clear();
@@ -314,6 +317,7 @@ impl Leases {
 
         let mut best = self.proof?;
         best.at_ms = best.at_ms.max(self.prolonged_ms.unwrap_or(i64::MIN));
+        self.latest_proof_ms = self.latest_proof_ms.max(best.at_ms);
         self.transit.add(now_ms - best.at_ms);
         Some(best)
     }
@@ -353,9 +357,9 @@ impl Leases {
         self.first_close_ms = self.leases.values().filter_map(Lease::deadline).min();
     }
 
-    /// When a session's connection is closed unless a proof arrives.
+    /// When a session's held connection is closed (F2). A local session may have begun long after the last proof.
     pub fn close_ms(&self, session: SessionId) -> Option<i64> {
-        self.leases.get(&session).map(|lease| lease.close_ms)
+        self.leases.get(&session).map(|lease| lease.close_ms.min(lease.after(self.latest_proof_ms, CLOSE_PERCENT)))
     }
 
     /// The shortest session timeout that this member can serve at its distance from a quorum.

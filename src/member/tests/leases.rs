@@ -390,3 +390,18 @@ fn lease_1_a_local_session_needs_no_proof_until_it_is_upgraded() {
         assert_eq!((ping(&mut world, client), world.is_closed(client)), (!upgrades, upgrades));
     }
 }
+
+#[test]
+fn f2_a_local_session_is_held_for_a_time_that_counts_from_the_last_proof() {
+    let mut world = Setup { local_sessions: true, ..Setup::ensemble(&[1, 2, 3], &[]) }.lead();
+    world.join(2, kind::FOLLOWERINFO);
+    world.advance(2_000);
+    let client = world.connect(0);
+    voter_deposes(&mut world, 1, 1);
+
+    for (ms, is_closed) in [(900, false), (100, true)] {
+        world.advance(ms);
+        world.wake();
+        assert_eq!(world.is_closed(client), is_closed);
+    }
+}
