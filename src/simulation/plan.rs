@@ -143,6 +143,8 @@ impl Plan {
         let mut plan = Plan::draw_mixed(mode, seed, random);
         if seed % 16 == 6 && plan.drill.is_none() {
             plan.settings.epoch_zxids_max = SHORT_EPOCH_ZXIDS;
+            // No sync can end if it takes longer than a whole epoch.
+            plan.size = Size { znodes: 0, files: 0 };
         }
         if mode == FaultMode::Disaster {
             let force_sync = seed % 16 != 10 || plan.drill.is_some();
