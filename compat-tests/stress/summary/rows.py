@@ -46,6 +46,7 @@ ROWS = [
     Row("get-d16", "standalone", "standalone, get s16 d16", "get -c 16 -d 16"),
     Row("get-d1", "standalone", "standalone, get s16 d1", "get -c 16 -d 1"),
     Row("set", "standalone", "standalone, set s16 d16", "set -c 16 -d 16"),
+    Row("set-single", "standalone", "standalone, set s1 d1", "set -c 1 -d 1"),
     Row("set-1k", "standalone", "standalone, set of 1 KB, s16 d16", "set -c 16 -d 16 --size 1024"),
     Row("create", "standalone", "standalone, create s16 d16", "create -c 16 -d 16"),
     Row("memory", "large", "resident memory per znode, with {nodes:,} znodes", unit="B"),
