@@ -83,7 +83,7 @@ install_required() {
         pauses) need_java curator kafka ;;
         live*) need_java curator && need_openssl ;;
         calm) need_java && need_ip && { has cc || packages build-essential; } ;;
-        chdb) need_java ;;
+        chdb | identity) need_java ;;
         kazoo) need_java && need_kazoo ;;
         test-server) need_java junit && need_kazoo ;;
         migration) need_java curator && need_kazoo ;;
@@ -110,6 +110,7 @@ install_required() {
 # install_optional STEP: what the step is skipped without.
 install_optional() {
     case "$1" in
+        identity*) has ip nft || packages iproute2 nftables ;;
         top) has tmux || packages tmux ;;
         web) has chromium chromedriver || packages chromium chromium-driver fonts-dejavu-core ;;
         cclient) { has gcc && [ -e /usr/include/zookeeper/zookeeper.h ]; } || packages gcc libc6-dev libzookeeper-mt-dev ;;

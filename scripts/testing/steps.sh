@@ -198,6 +198,8 @@ step_live() {
     only_oxkeeper
     if is_chosen live-quick; then scenarios features/live "-k $LONG_LIVE_TESTS"; else scenarios features/live; fi
 }
+step_identity-quick() { only_oxkeeper; compat-tests/stress/identity/run --quick --only oxkeeper --jobs 3; }
+step_identity() { only_oxkeeper; compat-tests/stress/identity/run; }
 step_large-site() { scenarios stress/large_site.py; }
 step_partial-failures() { side_by_side stress/partial '-k kafka or curator'; }
 step_upgrade() {
