@@ -105,7 +105,7 @@ impl Membership {
     }
 
     /// Compares the configuration in a notification with the active one. Addresses are ignored, because a member may
-    /// list itself under another address, such as 0.0.0.0.
+    /// list itself under another address, such as 0.0.0.0. So are observers, which no quorum counts.
     pub fn compare(&self, text: &[u8]) -> Compared {
         // Servers before 3.5 send no configuration.
         if text.is_empty() || text == self.text.as_bytes() {
@@ -123,14 +123,12 @@ impl Membership {
         let ours = &self.active;
         let listed = |ids: BTreeSet<ServerId>| ids.iter().map(i64::to_string).collect::<Vec<_>>().join(", ");
         let voters = |of: &Ensemble| of.voters().map(|member| member.id).collect::<BTreeSet<_>>();
-        let observers = |of: &Ensemble| of.observers().map(|member| member.id).collect::<BTreeSet<_>>();
-        let rows = [("voters", voters(theirs), voters(ours)), ("observers", observers(theirs), observers(ours))];
-        for (what, there, here) in rows {
-            if there != here {
-                return Some(format!("its {what} are {}; this server's are {}", listed(there), listed(here)));
-            }
+        let (there, here) = (voters(theirs), voters(ours));
+        if there != here {
+            return Some(format!("its voters are {}; this server's are {}", listed(there), listed(here)));
         }
-        let weights = |of: &Ensemble| of.members.keys().map(|id| of.weight(*id)).collect::<Vec<_>>();
+
+        let weights = |of: &Ensemble| of.voters().map(|voter| of.weight(voter.id)).collect::<Vec<_>>();
         let groups = |of: &Ensemble| of.groups.iter().map(|(id, members)| (*id, members.clone())).collect::<Vec<_>>();
         (weights(theirs) != weights(ours) || groups(theirs) != groups(ours))
             .then(|| "its groups and weights differ from this server's".to_owned())
@@ -161,6 +159,8 @@ mod tests {
         assert_eq!(here.compare(THREE.replace("=b:", "=0.0.0.0:").as_bytes()), Compared::Known);
         assert_eq!(here.compare(b""), Compared::Known);
         let five = format!("server.4=d:1:2\nserver.5=e:1:2\n{THREE}");
+        let with_observer = format!("server.9=h9:1:2:observer\n{}", here.text());
+        assert_eq!(here.compare(with_observer.as_bytes()), Compared::Known);
         let Compared::Differs(why) = here.compare(five.as_bytes()) else { panic!("taken for the same") };
         assert_eq!(why, "its voters are 1, 2, 3, 4, 5; this server's are 1, 2, 3");
         let observer = THREE.replace("c:1:2:participant", "c:1:2:observer");
