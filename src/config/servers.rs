@@ -73,6 +73,11 @@ impl Host {
     pub fn is_loopback(&self) -> bool {
         self.0.eq_ignore_ascii_case("localhost") || self.0.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
     }
+
+    /// A wildcard or loopback address means another machine on each machine that reads it.
+    pub(crate) fn identifies_a_machine(&self) -> bool {
+        !self.is_any() && !self.is_loopback()
+    }
 }
 
 impl fmt::Display for Host {
@@ -154,6 +159,27 @@ impl Member {
     /// The client address for TLS, if the line carries one (ZooKeeper 3.10).
     pub fn secure_client(&self) -> Option<&ClientAddress> {
         self.addresses.first()?.host.1.as_deref()
+    }
+
+    /// Whether the member `reader` would reach its own machine at this line's addresses, and not this member. That happens
+    /// when the line that a server has for itself spreads to the others.
+    pub(crate) fn is_misleading_for(&self, reader: &Member) -> bool {
+        let misleads = |at: &MemberAddress| {
+            let is_taken = |own: &MemberAddress| {
+                own.election_port == at.election_port && (own.host == at.host || !own.host.is_loopback())
+            };
+            !at.host.identifies_a_machine() && reader.addresses.iter().any(is_taken)
+        };
+        self.id != reader.id && self.addresses.iter().all(misleads)
+    }
+
+    /// Replaces the wildcard and loopback addresses with the hosts of an earlier line.
+    pub(crate) fn keep_hosts_of(&mut self, known: &Member) {
+        for (at, known) in self.addresses.iter_mut().zip(&known.addresses) {
+            if !at.host.identifies_a_machine() && known.host.identifies_a_machine() {
+                at.host.0.clone_from(&known.host.0);
+            }
+        }
     }
 
     /// The same line without a secure client address, as ZooKeeper 3.9 can read it.

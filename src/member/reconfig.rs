@@ -126,6 +126,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn propose_configuration(&mut self, next: Ensemble) {
         let Some(Quorum { membership, .. }) = self.quorum else { return };
+        let next = membership.with_known_hosts(next);
         let before = membership.last_seen().version;
         if !membership.note_proposed(&next) {
             return;
@@ -173,6 +174,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn activate_configuration(&mut self, next: Ensemble, leader: ServerId) -> Activated {
         let Some(quorum) = self.quorum else { return Activated::NOTHING };
+        let next = quorum.membership.with_known_hosts(next);
         let activated = quorum.membership.note_activated(&next, leader);
         if let Some(activated) = &activated {
             tracing::info!(

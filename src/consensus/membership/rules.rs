@@ -5,7 +5,26 @@ use super::{Activated, Membership, parse};
 use crate::config::{Ensemble, PeerType};
 use crate::consensus::zab::{self, Pending, ServerId, Voters};
 
+/// `next` as member `me` must read it. A leader's list has the wildcard or loopback address with which the leader names
+/// itself, and the other members keep the host that they have `known` for it.
+pub(super) fn with_hosts_of(known: &Ensemble, mut next: Ensemble, me: ServerId) -> Ensemble {
+    for peer in next.members.values_mut().filter(|peer| peer.id != me) {
+        let is_wildcard = peer.addresses.iter().any(|at| at.host.is_any());
+        let misleads = is_wildcard || known.members.get(&me).is_some_and(|own| peer.is_misleading_for(own));
+
+        if let Some(line) = known.members.get(&peer.id).filter(|_| misleads) {
+            peer.keep_hosts_of(line);
+        }
+    }
+    next
+}
+
 impl<D> Membership<D> {
+    /// See [`with_hosts_of`].
+    pub(crate) fn with_known_hosts(&self, next: Ensemble) -> Ensemble {
+        with_hosts_of(&self.active, next, self.me)
+    }
+
     pub(crate) fn me(&self) -> ServerId {
         self.me
     }

@@ -3,11 +3,13 @@
 //!
 //! An operator overrides this by creating [`RESET_FILE`], after quorum loss or to found a new ensemble.
 
+use super::rules::with_hosts_of;
 use super::saved::{Saved, addresses, read_text};
 use super::{Membership, beside, parse};
-use crate::config::{Config, Ensemble, dynamic};
+use crate::config::{Config, Ensemble, Host, Member, dynamic};
 use crate::consensus::zab::Voters;
 use crate::disk::{Dirs, Disk, EpochFile, StoreError, read_epoch, replace_small};
+use std::net::UdpSocket;
 use std::path::PathBuf;
 
 /// An empty file in `version-2` that makes the next start use the configured server list. That start removes it.
@@ -133,10 +135,42 @@ fn quorums_intersect(config: &Config, held: &Ensemble) -> bool {
     Voters::of(held) == Voters::of(&configured)
 }
 
+/// The hosts in these lines, without wildcard and loopback addresses.
+fn machines<'a>(lines: impl IntoIterator<Item = &'a Member>) -> Vec<&'a Host> {
+    let hosts = lines.into_iter().flat_map(|line| &line.addresses).map(|at| &at.host);
+    hosts.filter(|host| host.identifies_a_machine()).collect()
+}
+
+/// Whether the server with the line `own` has saved this membership, and does not only have a copy of that server's data.
+fn is_saved_by(own: &Member, configured: &Ensemble, saved: &Saved) -> bool {
+    if !saved.own.contains(&addresses(own)) {
+        return false;
+    }
+    if !machines([own]).is_empty() {
+        return true;
+    }
+
+    // The copy may have the same wildcard or loopback address, so something else must show it.
+    let here = machines(configured.members.values());
+    let there = machines(saved.active.members.values().chain(saved.last_seen.members.values()));
+    let is_on_one_machine = here.is_empty() && there.is_empty();
+    let is_local = |host: &&Host| {
+        UdpSocket::bind((host.as_str(), 0))
+            .and_then(|socket| socket.local_addr())
+            .is_ok_and(|at| !at.ip().is_loopback())
+    };
+
+    is_on_one_machine
+        || here.iter().any(|host| there.contains(host))
+        || machines(saved.active.members.get(&own.id)).iter().any(is_local)
+}
+
 /// The configuration with the saved membership, if this is the server that saved it and it is still a member.
 fn adopt(config: &Config, saved: &Saved, logged: Option<&Ensemble>) -> Option<Config> {
     let me = config.more.my_id.filter(|_| config.reconfig_enabled && config.is_quorum())?;
-    let own = config.more.ensemble.members.get(&me).filter(|own| saved.own.contains(&addresses(own)))?;
+    let own = config.more.ensemble.members.get(&me).filter(|own| is_saved_by(own, &config.more.ensemble, saved))?;
+    let with_known_hosts = |list: &Ensemble| with_hosts_of(&config.more.ensemble, list.clone(), me);
+
     let mut adopted = config.clone();
     if saved.active.version > config.more.ensemble.version {
         let line = saved.active.members.get(&me)?;
@@ -151,12 +185,12 @@ fn adopt(config: &Config, saved: &Saved, logged: Option<&Ensemble>) -> Option<Co
             (adopted.client_port, adopted.client_port_address) = (None, None);
         }
         adopted.peer_type = line.role;
-        adopted.more.ensemble = saved.active.clone();
+        adopted.more.ensemble = with_known_hosts(&saved.active);
     }
     // The log does not say whether its last reconfiguration was committed, so that one counts as proposed.
     let proposed = config.more.next_ensemble.iter().chain([&saved.last_seen]).chain(logged);
     let proposed = proposed.filter(|next| next.version > adopted.more.ensemble.version);
-    adopted.more.next_ensemble = proposed.max_by_key(|next| next.version).cloned();
+    adopted.more.next_ensemble = proposed.max_by_key(|next| next.version).map(with_known_hosts);
     adopted.is_quorum().then_some(adopted)
 }
 
@@ -309,6 +343,55 @@ mod tests {
         let moved = parse(b"server.1=h9:1:2:participant;2199\nversion=100000005").unwrap();
         let started = Server::reconfigured(&moved).start_with(&[1]).unwrap();
         assert_eq!((started.more.ensemble, started.client_port), (moved, Some(2199)));
+    }
+
+    /// The lines of servers on these hosts, which are numbered from 1.
+    fn lines_at(hosts: &[&str]) -> String {
+        (1..).zip(hosts).map(|(id, host)| format!("server.{id}={host}:2888:3888:participant;2181\n")).collect()
+    }
+
+    fn members_at(hosts: &[&str], version: i64) -> Ensemble {
+        parse(format!("{}version={version:x}", lines_at(hosts)).as_bytes()).unwrap()
+    }
+
+    /// A server that started with the first list, and has saved the second.
+    fn saved_by(configured: &[&str], saved: &[&str]) -> Server {
+        let server = Server::new();
+        let config = server.config(&format!("{ENABLED}{}", lines_at(configured)));
+        Membership::new(RealDisk, &config, 1).activate(members_at(saved, GROWN), Some(1)).unwrap();
+        server
+    }
+
+    #[test]
+    fn a_wildcard_or_loopback_line_does_not_make_a_copy_the_same_server() {
+        for own in ["0.0.0.0", "[::]", "127.0.0.1", "localhost"] {
+            let production = [own, "p2", "p3"];
+            let start =
+                |hosts: &[&str]| saved_by(&production, &production).start(&format!("{ENABLED}{}", lines_at(hosts)));
+
+            assert_eq!(start(&[own, "s2", "s3"]).unwrap().more.ensemble, members_at(&[own, "s2", "s3"], 0));
+            assert!(is_outdated(start(&[own])));
+            assert_eq!(start(&[own, "p2"]).unwrap().more.ensemble, members_at(&production, GROWN));
+        }
+    }
+
+    #[test]
+    fn a_list_on_one_machine_survives_an_outdated_one() {
+        let three = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
+        let started = saved_by(&three[..1], &three).start(&format!("{ENABLED}{}", lines_at(&three[..1])));
+        assert_eq!(started.unwrap().more.ensemble, members_at(&three, GROWN));
+    }
+
+    #[test]
+    fn a_peers_line_for_itself_does_not_replace_its_known_host() {
+        let known = ["h1", "h2", "h3"];
+        for (third, expected) in [("0.0.0.0", "h3"), ("[::]", "h3"), ("localhost", "h3"), ("h9", "h9")] {
+            let started = saved_by(&known, &["h1", "h2", third]).start_with(&[1, 2, 3]).unwrap();
+            assert_eq!(started.more.ensemble, members_at(&["h1", "h2", expected], GROWN));
+        }
+
+        let tunnel = parse(b"server.1=0.0.0.0:2888:3888\nserver.2=localhost:2889:3889").unwrap();
+        assert_eq!(with_hosts_of(&members_at(&known, 0), tunnel.clone(), 1), tunnel);
     }
 
     #[test]
