@@ -42,6 +42,7 @@ const RULES: &[(&str, &str)] = &[
     ("client", "wire config security"),
     ("consensus::zab", "mutant wire config disk"),
     ("consensus::election", "mutant wire config consensus::zab"),
+    ("consensus::duplicate_id", ""),
     ("consensus::summary", "wire lineage"),
     ("consensus::extension", "wire consensus::summary consensus::zab consensus::election"),
     ("consensus::membership", "mutant wire config disk consensus::zab"),
@@ -95,7 +96,7 @@ const RULES: &[(&str, &str)] = &[
 /// The modules and layers that run unchanged in the simulator.
 const PURE: &str = "wire policy security::mechanism security::auth security::kerberos::protocol \
                     telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::election \
-                    consensus::extension consensus::summary lineage state reactor arbiter member";
+                    consensus::duplicate_id consensus::extension consensus::summary lineage state reactor arbiter member";
 
 /// The parts of `std` that a pure module must not use. Atomic counters are allowed.
 const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";

@@ -2,6 +2,7 @@
 //!
 //! Transactions are opaque bytes here. This layer must not depend on the data tree, client connections or the server.
 
+pub(crate) mod duplicate_id;
 pub mod election;
 pub(crate) mod extension;
 pub mod membership;

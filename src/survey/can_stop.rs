@@ -42,6 +42,10 @@ fn broken_link(voters: &[&MemberStatus]) -> Option<([i64; 2], String)> {
             ));
         }
 
+        if let Some((_, why)) = one.misleading_lines.iter().find(|(peer, _)| *peer == other) {
+            return Some(([id, other], why.clone()));
+        }
+
         let is_cut = !report.findings.election_peers.as_ref()?.contains(&other);
         is_cut.then(|| ([id, other], format!("server.{id} does not reach server.{other} on the election port")))
     })

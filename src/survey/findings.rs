@@ -1,6 +1,8 @@
 //! The health problems that a member has detected in itself and its peers, and their descriptions. No I/O.
 
 use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::net::IpAddr;
 
 /// The field of a `srvr+` text response that holds the [`Findings`] as JSON.
 pub(crate) const FINDINGS_FIELD: &str = "Findings";
@@ -42,6 +44,25 @@ impl Cause {
     }
 }
 
+/// Two running processes have presented the same voter's id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Duplicate {
+    pub id: i64,
+    pub connected: IpAddr,
+    pub refused: IpAddr,
+}
+
+impl fmt::Display for Duplicate {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Duplicate { id, connected, refused } = self;
+        write!(
+            out,
+            "two servers have the id of server.{id}: the one at {connected} is connected, and the one at {refused} is \
+             refused. Stop the wrong one, or correct its myid"
+        )
+    }
+}
+
 /// Empty for Apache ZooKeeper and earlier releases.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -52,6 +73,8 @@ pub(crate) struct Findings {
     pub withdrawn: Option<Cause>,
     /// The other voters to which its election link is not known to be broken.
     pub election_peers: Option<Vec<i64>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub duplicates: Vec<Duplicate>,
 }
 
 impl Findings {

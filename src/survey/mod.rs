@@ -18,7 +18,7 @@ mod status;
 mod tests;
 
 pub(crate) use discover::{ReadConfig, Seed};
-pub(crate) use findings::{Cause, FINDINGS_FIELD, Findings};
+pub(crate) use findings::{Cause, Duplicate, FINDINGS_FIELD, Findings};
 pub(crate) use observer::ObserverProgress;
 pub(crate) use peers::{Peer, PeerView};
 pub(crate) use probe::{NOT_SERVING, Prober, RESPONSE_TIMEOUT, fields};

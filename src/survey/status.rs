@@ -51,7 +51,7 @@ impl Observation {
 pub(crate) enum Health {
     /// There is one leader, and every member is synced with it.
     Healthy,
-    /// There is a quorum, but a member is down, is sick, lags, has other data or has reached a budget.
+    /// There is a quorum, but a member is down, is sick, lags, runs twice, has other data or has reached a budget.
     Degraded,
     /// There is no quorum.
     Unavailable,
@@ -102,6 +102,9 @@ pub(crate) struct MemberStatus {
     pub disk: Option<DiskSpace>,
     /// Why the member is not healthy, or why its row is incomplete.
     pub problem: Option<String>,
+    /// The voters whose lines in this member's server list lead to its own host, each with the explanation.
+    #[serde(skip)]
+    pub misleading_lines: Vec<(i64, String)>,
     #[serde(skip)]
     pub report: Option<Report>,
 }
@@ -145,15 +148,17 @@ impl Status {
         let is_open =
             members.iter().any(|one| one.voter && one.state == UNKNOWN && (one.address.is_some() || any_serves))
                 && margin(may_serve).is_some();
+        let reports = members.iter().filter_map(|member| member.report.as_ref());
+        let duplicates = BTreeSet::from_iter(reports.flat_map(|report| &report.findings.duplicates));
         let health = match failures_tolerated {
             None if is_open => Health::Unknown,
             None => Health::Unavailable,
-            _ if members.iter().any(MemberStatus::is_over_budget) => Health::Degraded,
+            _ if members.iter().any(MemberStatus::is_over_budget) || !duplicates.is_empty() => Health::Degraded,
             _ if members.iter().all(|member| member.healthy && member.digest_matches != Some(false)) => Health::Healthy,
             _ => Health::Degraded,
         };
-        let warnings =
-            members.iter().flat_map(|member| warnings(member, &ensemble)).chain(spread_warning(&members)).collect();
+        let warnings = members.iter().flat_map(|member| warnings(member, &ensemble)).chain(spread_warning(&members));
+        let warnings = duplicates.iter().map(ToString::to_string).chain(warnings).collect();
         let leader = leader.map(|(id, _)| id);
         let unknown = members.iter().filter(|one| one.state == UNKNOWN).map(|one| format!("server.{}", one.id));
         let summary = match health {
@@ -283,7 +288,18 @@ fn responding(id: i64, voter: bool, mut report: Report, leader: Option<&(i64, Re
     let healthy = problem.is_none();
     let source = report.unreachable.as_ref().map(|why| format!("shown as its peers see it ({why})"));
     let problem = problem.into_iter().chain(source).reduce(|problem, source| format!("{problem}; {source}"));
-    MemberStatus { healthy, problem, lag, digest_matches, ..MemberStatus::from(report) }
+    let misleading_lines = report.ensemble().map_or_else(Vec::new, |list| misleading_lines(id, &list));
+    MemberStatus { healthy, problem, lag, digest_matches, misleading_lines, ..MemberStatus::from(report) }
+}
+
+fn misleading_lines(id: i64, list: &Ensemble) -> Vec<(i64, String)> {
+    let Some(own) = list.members.get(&id) else { return Vec::new() };
+    let explain = |peer| {
+        format!(
+            "server.{id} has only a wildcard or loopback address for server.{peer}; put the host name into that line"
+        )
+    };
+    list.voters().filter(|peer| peer.is_misleading_for(own)).map(|peer| (peer.id, explain(peer.id))).collect()
 }
 
 /// The status of a member that did not respond. `leader` is given if the member may be running, because the
@@ -324,7 +340,8 @@ fn warnings(member: &MemberStatus, ensemble: &Ensemble) -> Vec<String> {
         (report.is_reconfiguring, "knows a reconfiguration that is not committed yet"),
     ];
     let found = cases.into_iter().filter(|(applies, _)| *applies);
-    found.map(|(_, what)| format!("server.{} {what}", member.id)).chain(own_warnings(member)).collect()
+    let lines = member.misleading_lines.iter().map(|(_, why)| why.clone());
+    found.map(|(_, what)| format!("server.{} {what}", member.id)).chain(lines).chain(own_warnings(member)).collect()
 }
 
 /// The warnings that do not depend on other members.

@@ -113,7 +113,7 @@ fn only_contacts_since_the_start_of_a_survey_prove_that_a_member_runs() {
 }
 
 fn finding(report: io::Result<Report>, sick: &[(i64, Cause)], peers: &[i64]) -> io::Result<Report> {
-    let findings = Findings { sick: sick.into(), withdrawn: None, election_peers: Some(peers.into()) };
+    let findings = Findings { sick: sick.into(), election_peers: Some(peers.into()), ..Findings::default() };
     Ok(Report { findings, ..report? })
 }
 
@@ -154,6 +154,27 @@ fn the_remaining_voters_need_a_quorum_with_working_election_links() {
         assert_eq!(Vec::from_iter((1..=voters).filter(|id| status.can_stop(*id).is_ok())), stoppable, "{broken:?}");
         assert_eq!(status.health, if broken.is_empty() { Health::Healthy } else { Health::Degraded });
     }
+}
+
+#[test]
+fn a_member_that_has_lost_a_peers_address_cannot_elect_with_it() {
+    let list = ensemble(2, "server.3=0.0.0.0:2888:3888").to_string();
+    let misled = || Ok(Report { membership: Some(list.clone()), ..report(Role::Follower, 5)? });
+
+    let status = status([leader(5, &[2, 3]), misled(), misled()]);
+    assert_eq!([1, 2, 3].map(|id| status.can_stop(id).is_ok()), [false, true, true]);
+    assert_eq!(status.warnings.len(), 1);
+}
+
+#[test]
+fn both_processes_with_one_id_are_named_once() {
+    let duplicate = Duplicate { id: 3, connected: [192, 0, 2, 3].into(), refused: [192, 0, 2, 9].into() };
+    let findings = Findings { duplicates: vec![duplicate], ..Findings::default() };
+    let refusing = |report: io::Result<Report>| Ok(Report { findings: findings.clone(), ..report? });
+
+    let status = status([refusing(leader(5, &[2, 3])), refusing(report(Role::Follower, 5)), report(Role::Follower, 5)]);
+    assert_eq!(status.health, Health::Degraded);
+    assert!(matches!(&status.warnings[..], [one] if one.contains("192.0.2.3") && one.contains("192.0.2.9")));
 }
 
 #[test]

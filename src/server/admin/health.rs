@@ -27,7 +27,11 @@ impl HealthView {
         let withdrawn = withdrawn.map(reported);
         let mut sick = Vec::from_iter(sick.iter().map(|Sickness { member, cause }| (*member, reported(*cause))));
         sick.extend(withdrawn.map(|cause| (me, cause)).filter(|own| !sick.contains(own)));
-        HealthView { me, findings: Findings { sick, withdrawn, election_peers }, read_age_ms }
+        HealthView {
+            me,
+            findings: Findings { sick, withdrawn, election_peers, duplicates: driver.duplicates() },
+            read_age_ms,
+        }
     }
 
     /// The health problem that keeps this server from serving. `has_role` is true if it leads, follows or observes.
@@ -67,7 +71,7 @@ mod tests {
             (1, None, false, true),
             (1, Some(Cause::Disk), true, true),
         ] {
-            let findings = Findings { sick: vec![(sick, Cause::Disk)], withdrawn, election_peers: None };
+            let findings = Findings { sick: vec![(sick, Cause::Disk)], withdrawn, ..Findings::default() };
             let view = HealthView { me: 1, findings, read_age_ms: None };
             assert_eq!(
                 view.obstacle(has_role).as_deref(),

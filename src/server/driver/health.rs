@@ -2,6 +2,7 @@
 
 use super::Driver;
 use crate::member::{Contacts, Health};
+use crate::survey::Duplicate;
 
 /// A timer that is this late is not just waiting for a CPU.
 const LATE_MS: i64 = 1_000;
@@ -17,6 +18,10 @@ pub(in crate::server) struct Vitals {
 impl Driver {
     pub fn health(&self) -> Health {
         self.member(|member| member.health(self.now()))
+    }
+
+    pub fn duplicates(&self) -> Vec<Duplicate> {
+        self.lock().network.as_ref().map_or_else(Vec::new, |network| network.peers.duplicates())
     }
 
     pub fn contacts(&self) -> Option<Contacts> {

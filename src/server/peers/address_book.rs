@@ -21,6 +21,8 @@ struct Entries {
     /// This server's addresses in the last active configuration that listed it. A joining server adopts a configuration
     /// that does not list it yet.
     own: Vec<MemberAddress>,
+    /// The voters of the active configuration.
+    voters: Vec<ServerId>,
 }
 
 impl AddressBook {
@@ -33,6 +35,7 @@ impl AddressBook {
 
     pub fn set(&self, active: &Ensemble, proposed: Option<&Ensemble>) {
         let mut entries = locked(&self.entries);
+        entries.voters = active.voters().map(|voter| voter.id).collect();
         entries.members.clear();
         for member in [Some(active), proposed].into_iter().flatten().flat_map(|ensemble| ensemble.members.values()) {
             entries.members.entry(member.id).or_default().extend(member.addresses.iter().cloned());
@@ -44,6 +47,10 @@ impl AddressBook {
 
     pub fn lists(&self, id: ServerId) -> bool {
         locked(&self.entries).members.contains_key(&id)
+    }
+
+    pub fn is_voter(&self, id: ServerId) -> bool {
+        locked(&self.entries).voters.contains(&id)
     }
 
     pub fn ids(&self) -> Vec<ServerId> {

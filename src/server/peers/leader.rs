@@ -17,6 +17,7 @@ use crate::server::net::own_names::RETRY_PAUSE;
 use crate::server::threads::sleep;
 use crate::server::{ServerError, locked, thread};
 use crate::wire::jute::Reader;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,6 +38,8 @@ struct Shared {
     /// `None` once the listener is closed.
     sockets: Mutex<Option<Vec<Arc<TcpListener>>>>,
     connections: AtomicUsize,
+    /// The newest link of each listed member.
+    holders: Mutex<BTreeMap<ServerId, Link>>,
     handshakes: Handshakes,
     packet_budget: PacketBudget,
 }
@@ -67,6 +70,7 @@ impl Listener {
             port,
             sockets: Mutex::new(Some(Vec::new())),
             connections: AtomicUsize::new(0),
+            holders: Mutex::default(),
             handshakes: Handshakes::default(),
             packet_budget: PacketBudget::new(usize::try_from(peers.config.jute_max_buffer).unwrap_or(0)),
         });
@@ -206,6 +210,10 @@ impl Shared {
             };
             if count == 0 {
                 *identity = packets.first().and_then(Identity::of);
+                if !self.listed(*identity).is_none_or(|id| self.take_id(id, &link)) {
+                    link.close(None);
+                    break io::ErrorKind::AlreadyExists.into();
+                }
             }
             let read = packets.len();
             count += read;
@@ -222,12 +230,27 @@ impl Shared {
         };
         let was_closed_here = link.is_closed();
         link.close(None);
+        locked(&self.holders).retain(|_, holder| holder.id != link.id);
         peers.host.closed(link.id, Disconnect::ClosedByPeer);
         match link.close_reason() {
             Some(reason) => Err(io::Error::other(reason)),
             None if was_closed_here => Ok(()),
             None => Err(error),
         }
+    }
+
+    /// Returns false if another process is connected with this id. A link from the same address is no obstacle, because
+    /// the requests on a member's previous link can arrive long after it has closed that link.
+    fn take_id(&self, id: ServerId, link: &Link) -> bool {
+        let from = link.peer.ip();
+        let holder = || locked(&self.holders).get(&id)?.holder().filter(|holder| holder.address != from);
+        if let Err(duplicate) = self.peers.claim_id(id, from, holder) {
+            self.peers.report_duplicate(duplicate);
+            return false;
+        }
+
+        locked(&self.holders).insert(id, link.clone());
+        true
     }
 
     /// The id of a peer that the configuration lists.

@@ -3,6 +3,7 @@
 //! not depend on the state of the protocol.
 
 use super::Peers;
+use super::duplicates::Holder;
 use super::frames;
 use super::packet_reader::{CHUNK, PacketReader};
 use crate::consensus::zab::{LinkId, Packet, Violation, kind};
@@ -17,7 +18,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 /// Bytes that may be queued for one member; above this, its link is closed.
 const QUEUE_MAX: usize = 256 << 20;
@@ -109,6 +110,8 @@ struct Queue {
     packets: usize,
     bytes: usize,
     traffic: Traffic,
+    /// When the last packet arrived.
+    heard: Option<Instant>,
     /// A thread has queued something, and is about to flush.
     is_flush_due: bool,
     /// A thread writes to the socket, outside the lock.
@@ -250,8 +253,19 @@ impl Link {
         Ok((packets, reader.is_drained()))
     }
 
+    /// `None` once the link is closed.
+    pub(super) fn holder(&self) -> Option<Holder> {
+        let queue = self.shared.lock();
+        queue.heard.filter(|_| !queue.closed).map(|heard| Holder { address: self.peer.ip(), heard })
+    }
+
     fn count_received(&self, packets: &[Packet]) {
-        let traffic = &mut self.shared.lock().traffic;
+        if packets.is_empty() {
+            return;
+        }
+
+        let Queue { traffic, heard, .. } = &mut *self.shared.lock();
+        *heard = Some(Instant::now());
         traffic.received += packets.len() as u64;
         traffic.requests += packets.iter().filter(|packet| packet.kind == kind::REQUEST).count() as u64;
     }

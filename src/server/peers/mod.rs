@@ -5,6 +5,7 @@
 
 mod address_book;
 pub(super) mod authentication;
+mod duplicates;
 mod election;
 mod frames;
 mod handshakes;
@@ -67,6 +68,7 @@ pub(super) struct Peers {
     host: Arc<dyn Host>,
     pub credentials: Credentials,
     address_book: AddressBook,
+    duplicates: duplicates::Duplicates,
     /// The longest quorum packet.
     packet_max: usize,
     backlog: Arc<Backlog>,
@@ -91,6 +93,7 @@ impl Peers {
             host,
             credentials: Credentials::new(config)?,
             address_book: AddressBook::new(config, me),
+            duplicates: Default::default(),
             packet_max,
             backlog: Arc::default(),
             next_link: AtomicU64::new(1),

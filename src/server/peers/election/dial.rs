@@ -14,6 +14,7 @@ use std::collections::HashSet;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Addresses of one member that are tried.
@@ -27,6 +28,10 @@ impl Shared {
     /// Dials a peer unless it is connected or being dialled. `dial_back` is set if a peer with a smaller id has
     /// connected in order to be dialled back, and holds the addresses from its greeting.
     pub(super) fn dial(self: &Arc<Self>, peer: ServerId, dial_back: Option<Vec<HostPort>>) {
+        // An Apache ZooKeeper peer accepts a clone in place of the real member, which then takes its connection back.
+        if self.may_be_clone.load(Ordering::Relaxed) && self.table.has_answered(peer) {
+            return;
+        }
         if self.is_closed() || !self.table.begin_dial(peer, self.lists(peer), dial_back.as_deref()) {
             return;
         }

@@ -26,9 +26,11 @@ use std::time::{Duration, Instant};
 /// Attempts at binding unless `electionPortBindRetry` says otherwise.
 const BIND_ATTEMPTS: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
+/// How long the other host to which this server's own name resolves has to accept a connection.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Fails if this member can bind none of its election addresses. A host name that is unknown or stale is no obstacle,
-/// because the listener waits for it.
+/// Fails if all of this member's election addresses are in use, which may reveal another server on the same directories.
+/// Any other error is left to the listener.
 pub(in crate::server) fn reserve_election_port(
     config: &Config,
     me: ServerId,
@@ -43,7 +45,7 @@ pub(in crate::server) fn reserve_election_port(
         match found.into_iter().find_map(|address| Reservation::at(address).map_err(|error| errors.push(error)).ok()) {
             Some(reservation) => reserved.push(reservation),
             None => {
-                let error = errors.into_iter().find(|error| !(is_foreign(error) && is_name(host)));
+                let error = errors.into_iter().find(|error| error.kind() == io::ErrorKind::AddrInUse);
                 obstacles.extend(error.map(|error| ((host.clone(), *port), error)));
             }
         }
@@ -53,7 +55,8 @@ pub(in crate::server) fn reserve_election_port(
     obstacles.pop().filter(|_| is_blocked).map_or(Ok(reserved), Err)
 }
 
-/// Waits for the election port as long as a listener would, and fails in the same way.
+/// Waits briefly for the election port, and fails if a listener would have given up by then. Otherwise the member starts
+/// while its listener keeps trying.
 pub(in crate::server) fn await_election_port(config: &Config, me: ServerId) -> Result<Vec<Reservation>, ServerError> {
     let attempts = u32::try_from(config.election_port_bind_retry).unwrap_or(BIND_ATTEMPTS);
     let warnings = LogLimit::<()>::default();
@@ -68,6 +71,9 @@ pub(in crate::server) fn await_election_port(config: &Config, me: ServerId) -> R
         failed += 1;
         if failed == attempts {
             return Err(report_failure(&address, me, &error));
+        }
+        if failed == BIND_ATTEMPTS {
+            return Ok(Vec::new());
         }
         if warnings.allows(()) {
             tracing::warn!(address = bracketed(&address), %error, "cannot listen on the election port; retrying");
@@ -138,7 +144,18 @@ impl Listener {
     /// Binds and accepts until the listener is closed. Returns the error if the bind fails.
     fn run(self: &Arc<Self>, shared: &Arc<Shared>, address: &HostPort) -> Option<io::Error> {
         let attempts = u32::try_from(shared.peers.config.election_port_bind_retry).unwrap_or(BIND_ATTEMPTS);
-        let listener = match bind_with_retries(address, attempts, || self.closed()) {
+        // With unlimited attempts, the name may be meant to lead to a proxy.
+        let note_foreign = |other: SocketAddr| {
+            let answers = attempts > 0 && TcpStream::connect_timeout(&other, PROBE_TIMEOUT).is_ok();
+            let did_answer = shared.may_be_clone.swap(answers, Ordering::Relaxed);
+            if answers && !did_answer {
+                tracing::error!(%other, "another server answers at this server's election address; if this host is a clone, stop this server");
+            }
+        };
+        let bound = bind_with_retries(address, attempts, || self.closed(), note_foreign);
+        shared.may_be_clone.store(false, Ordering::Relaxed);
+
+        let listener = match bound {
             Ok(listener) => listener?,
             Err(error) => return Some(error),
         };
@@ -170,7 +187,12 @@ impl Listener {
 
 /// Binds, with up to `attempts` attempts a second apart; 0 retries forever. An attempt does not count while the name
 /// does not resolve, nor for a limited time while it resolves to another host. Returns `None` once `closed` is true.
-fn bind_with_retries(address: &HostPort, attempts: u32, closed: impl Fn() -> bool) -> io::Result<Option<TcpListener>> {
+fn bind_with_retries(
+    address: &HostPort,
+    attempts: u32,
+    closed: impl Fn() -> bool,
+    note_foreign: impl Fn(SocketAddr),
+) -> io::Result<Option<TcpListener>> {
     let (host, _) = address;
     let mut failed = 0;
     let (began, warnings) = (Instant::now(), LogLimit::<&str>::default());
@@ -194,6 +216,7 @@ fn bind_with_retries(address: &HostPort, attempts: u32, closed: impl Fn() -> boo
                 if warnings.allows("stale") {
                     warn_stale(host, found[0].ip());
                 }
+                note_foreign(found[0]);
             }
             Err(error) => {
                 failed += 1;
@@ -240,7 +263,6 @@ impl Shared {
         let mut socket = self.peers.credentials.accepted(socket, &names, self.timeout)?;
         let greeting = read_greeting(&mut socket, self.timeout)?;
         self.peers.credentials.authenticate_peer(&socket, &names, self.timeout)?;
-        drop(permit);
         let broken = |error: crate::wire::jute::DecodeError| invalid(error.to_string());
         let addresses = greeting.dialable().map_err(broken)?;
         let peer = greeting.server;
@@ -259,6 +281,16 @@ impl Shared {
         if !(0..i64::MAX).contains(&peer) {
             return Err(invalid(format!("invalid server id {peer}; give that server a myid file")));
         }
+
+        let arrived = Instant::now();
+        if let Err(duplicate) = self.peers.claim_id(peer, from.ip(), || self.table.holder(peer)) {
+            if peer > self.peers.me || self.table.note_ignored_greeting(peer, arrived) {
+                self.peers.report_duplicate(duplicate);
+            }
+            return Ok(());
+        }
+        drop(permit);
+
         if self.table.dialled_from(peer, from.ip()) {
             tracing::error!(
                 peer,
@@ -327,11 +359,11 @@ mod tests {
     fn a_port_in_use_is_retried_as_often_as_configured() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = ("127.0.0.1".to_owned(), taken.local_addr().unwrap().port());
-        let error = bind_with_retries(&address, 1, || false).unwrap_err();
+        let error = bind_with_retries(&address, 1, || false, drop).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         let held = std::thread::spawn({
             let address = address.clone();
-            move || bind_with_retries(&address, 0, || false)
+            move || bind_with_retries(&address, 0, || false, drop)
         });
         drop(taken);
         assert_eq!(held.join().unwrap().unwrap().unwrap().local_addr().unwrap().port(), address.1);
@@ -341,12 +373,12 @@ mod tests {
     fn an_unresolvable_name_costs_no_attempt() {
         let asked = AtomicUsize::new(0);
         let closed = || asked.fetch_add(1, Ordering::Relaxed) == 2;
-        assert!(bind_with_retries(&("no-such-host.invalid".into(), 1), 1, closed).unwrap().is_none());
+        assert!(bind_with_retries(&("no-such-host.invalid".into(), 1), 1, closed, drop).unwrap().is_none());
     }
 
     #[test]
     fn all_interfaces_of_both_kinds_are_listened_on() {
-        let listener = bind_with_retries(&(String::new(), 0), 1, || false).unwrap().unwrap();
+        let listener = bind_with_retries(&(String::new(), 0), 1, || false, drop).unwrap().unwrap();
         let port = listener.local_addr().unwrap().port();
         TcpStream::connect(("127.0.0.1", port)).unwrap();
     }

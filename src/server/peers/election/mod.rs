@@ -43,6 +43,8 @@ struct Shared {
     unreachable: LogLimit<(Option<ServerId>, io::ErrorKind)>,
     started: Instant,
     closed: AtomicBool,
+    /// This server's own name leads to another host, which accepts connections on the election port.
+    may_be_clone: AtomicBool,
 }
 
 fn invalid(why: impl Into<String>) -> io::Error {
@@ -67,6 +69,7 @@ impl Election {
             unreachable: LogLimit::default(),
             started: Instant::now(),
             closed: AtomicBool::new(false),
+            may_be_clone: AtomicBool::new(false),
         });
         let mut election = Election { shared: shared.clone(), listeners: Listeners::default() };
         election.listeners.replace(&shared)?;
@@ -157,6 +160,7 @@ impl Shared {
             match read_notification(socket) {
                 Ok((notification, extension)) => {
                     was_silent = false;
+                    self.table.note_notification(peer);
                     if extension.as_ref().and_then(Extension::voter_report).is_none() {
                         tracing::debug!(peer, state = ?notification.state, vote = ?notification.vote, "received a notification");
                     }

@@ -5,6 +5,7 @@
 use super::HostPort;
 use crate::consensus::zab::ServerId;
 use crate::server::locked;
+use crate::server::peers::duplicates::Holder;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::{IpAddr, Shutdown, TcpStream};
@@ -30,6 +31,10 @@ struct Peer {
     /// Sent after `slot`, and not repeated on a new connection.
     report: Option<Vec<u8>>,
     socket: Option<Arc<TcpStream>>,
+    /// When the last notification arrived on `socket`, or on the connection that has last ended.
+    heard: Option<Instant>,
+    /// When a greeting was first ignored because `socket` works.
+    ignored_since: Option<Instant>,
     dialing_since: Option<Instant>,
     /// The addresses from a dial-back request that arrived while the peer was already being dialled.
     again: Option<Vec<HostPort>>,
@@ -166,6 +171,8 @@ impl Table {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
         (peer.answer_due, peer.greetings) = (None, 0);
+        peer.heard = None;
+        peer.ignored_since = None;
         if let Some(old) = peer.socket.replace(socket) {
             let _ = old.shutdown(Shutdown::Both);
         }
@@ -192,6 +199,29 @@ impl Table {
         drop(peers);
         self.filled.notify_all();
         was_current
+    }
+
+    pub fn note_notification(&self, id: ServerId) {
+        locked(&self.peers).entry(id).and_modify(|peer| peer.heard = Some(Instant::now()));
+    }
+
+    /// Whether the peer has sent a notification on its last connection.
+    pub fn has_answered(&self, id: ServerId) -> bool {
+        locked(&self.peers).get(&id).is_some_and(|peer| peer.heard.is_some())
+    }
+
+    pub fn holder(&self, id: ServerId) -> Option<Holder> {
+        let peers = locked(&self.peers);
+        let peer = peers.get(&id)?;
+        Some(Holder { address: peer.socket.as_ref()?.peer_addr().ok()?.ip(), heard: peer.heard? })
+    }
+
+    /// Notes that a greeting was ignored, and returns whether another one had been before it `arrived`. The first may have
+    /// crossed this server's own dial.
+    pub fn note_ignored_greeting(&self, id: ServerId, arrived: Instant) -> bool {
+        locked(&self.peers)
+            .get_mut(&id)
+            .is_some_and(|peer| *peer.ignored_since.get_or_insert_with(Instant::now) < arrived)
     }
 
     pub fn is_connected(&self, id: ServerId) -> bool {

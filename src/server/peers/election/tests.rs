@@ -320,3 +320,27 @@ fn a_later_configuration_brings_its_members_and_moves_the_listener() {
         assert!(Instant::now() < deadline, "the old port is still open");
     }
 }
+
+#[test]
+fn a_second_process_with_a_voters_id_gets_in_only_once_the_first_is_silent() {
+    let Pair { election, votes, port, peer: _peer, _dir } = pair();
+    let duplicates = || election.shared.peers.duplicates();
+    let mut real = greet(port, 2);
+    let mut vote = || {
+        real.write_all(&framed(&looking(1))).unwrap();
+        assert_eq!(votes.recv_timeout(TIMEOUT), Ok((2, 1)));
+    };
+    vote();
+
+    let mut clone = greet(port, 2);
+    clone.write_all(&framed(&looking(2))).unwrap();
+    let deadline = Instant::now() + TIMEOUT;
+    while duplicates().is_empty() && Instant::now() < deadline {
+        vote();
+    }
+    assert_eq!(duplicates()[0].id, 2);
+
+    let mut moved = greet(port, 2);
+    moved.write_all(&framed(&looking(3))).unwrap();
+    assert_eq!(votes.recv_timeout(TIMEOUT), Ok((2, 3)));
+}
