@@ -1,7 +1,7 @@
 //! What the arbiter reads from a tree.
 
 use crate::disk::markers::Committed;
-use crate::lineage::Lineage;
+use crate::lineage::{LastWrite, Lineage};
 use crate::state::tree::{Node, Tree, is_sequence_exhausted};
 use crate::wire::proto::Zxid;
 
@@ -12,8 +12,7 @@ pub trait Data {
     fn last_transaction(&self) -> Zxid;
     /// The time of that transaction, if it is known.
     fn last_time_ms(&self) -> Option<i64>;
-    /// No client has changed a znode after this transaction.
-    fn last_write(&self) -> Zxid;
+    fn last_write(&self) -> LastWrite;
     /// The latest zxid in the stats of the znodes. Visits every znode.
     fn last_change(&self) -> Zxid;
     fn lineage(&self) -> Lineage;
@@ -37,7 +36,7 @@ impl Data for Tree {
         Tree::last_time_ms(self)
     }
 
-    fn last_write(&self) -> Zxid {
+    fn last_write(&self) -> LastWrite {
         Tree::last_write(self)
     }
 
@@ -56,7 +55,7 @@ impl Data for Tree {
     fn describe(&self) -> Committed {
         let nodes = Vec::from_iter(top_level(self).take(Committed::NODES_MAX));
         // A tree that no client has changed has nothing to protect, so no snapshot must contradict it (R4).
-        let is_complete = self.last_write() > Zxid::ZERO && top_level(self).nth(Committed::NODES_MAX).is_none();
+        let is_complete = self.last_write().zxid > Zxid::ZERO && top_level(self).nth(Committed::NODES_MAX).is_none();
         Committed {
             zxid: self.last_transaction().0,
             creations: root(self).stat.cversion,

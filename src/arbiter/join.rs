@@ -93,6 +93,9 @@ impl Arbiter {
         }
 
         self.sync.replacement = self.replacement(facts, &own, &offer);
+        let keeps_files = matches!(self.sync.replacement, Some((_, true)));
+        assert!(keeps_files || !own.has_standalone_writes, "R5: standalone writes would not be kept");
+
         if let Some((reason, true)) = &mut self.sync.replacement
             && let Some(Relation::Forked(at)) = summary.map(|it| {
                 it.lineage.clone().led_to(Zxid(offer.epoch << 32).max(it.lineage.end())).relation_to(&own.lineage)
@@ -169,23 +172,25 @@ impl Arbiter {
         let end = own.lineage.end();
         let relation = leader.map_or(Relation::Unknown, |leader| leader.lineage.relation_to(&own.lineage));
         let is_prefix = relation == Relation::Contains || end == Zxid::ZERO;
-        let lacks_writes =
-            !is_prefix && leader.is_some_and(|it| own.relation_of(it, own.last_write) != Relation::Contains);
+        // Two copies of a standalone run have one identity, so no lineage proves that the leader has its writes.
+        let run = self.standalone.or(self.chosen_run);
+        let lacks_writes = run.is_some_and(|run| run.has_writes)
+            || !is_prefix && leader.is_some_and(|it| own.relation_of(it, own.last_write) != Relation::Contains);
         let clashes = |leader: &Summary| {
             !is_prefix && (leader.lineage.may_have_reused(end) || own.lineage.may_have_reused(end))
                 || relation == Relation::Behind && leader.serves && offer.is_direct
                 || matches!(own.lineage.relation_to(&leader.lineage.up_to(end)), Relation::Forked(_))
         };
 
-        Some(match (self.position.stance, &self.finding, self.standalone) {
+        Some(match (self.position.stance, &self.finding, run) {
             (Stance::GivesWay(Winner::Generation(_)), ..) => {
                 ("the operator has chosen other data".into(), lacks_writes || own.is_damaged)
             }
             (Stance::GivesWay(Winner::Member(_)), ..) => ("the leader has another history".into(), lacks_writes),
-            (_, Some(Finding::Damaged(why)), _) => (why.clone(), self.state.standalone_after.is_some()),
-            (_, _, Some(run)) if !is_prefix => {
-                (format!("a standalone server wrote to it after {}", run.after), run.has_writes || lacks_writes)
+            (_, Some(Finding::Damaged(why)), _) => {
+                (why.clone(), run.is_some() || self.state.standalone_after.is_some())
             }
+            (_, _, Some(run)) => (format!("a standalone server wrote to it after {}", run.after), lacks_writes),
             _ => match self.incompleteness() {
                 Some(why) if !is_prefix || facts.is_partial => (why, lacks_writes),
                 _ if self.state.is_salvaged => (SALVAGED.into(), lacks_writes || leader.is_none()),
@@ -246,7 +251,6 @@ impl Arbiter {
         self.state.lineage = self.lineage(facts.data);
 
         if is_diff {
-            self.protect_standalone_writes(facts);
             self.adopt_history(facts);
         }
         self.save();
@@ -289,6 +293,7 @@ impl Arbiter {
         }
 
         self.standalone = None;
+        self.chosen_run = None;
         self.state.forget_standalone_runs();
         self.was_sole_voter = false;
         self.position.stance = Stance::Ordinary;

@@ -94,7 +94,7 @@ enum Finding {
 #[derive(Clone, Copy)]
 struct StandaloneRun {
     after: Zxid,
-    /// Clients have changed znodes, not only opened and closed sessions.
+    /// Clients have changed znodes that are not ephemeral.
     has_writes: bool,
     /// A voter without the extension has a later transaction.
     is_outranked: bool,
@@ -168,9 +168,7 @@ impl Arbiter {
         if let Some(after) = standalone {
             state.lineage = state.lineage.with_standalone_runs(after, &state.standalone_runs, data.digest());
         }
-        let idle_until = Zxid(state.standalone_idle_until);
-        let run =
-            |after| StandaloneRun { after, has_writes: data.last_write() > idle_until.max(after), is_outranked: false };
+        let run = |after| StandaloneRun { after, has_writes: data.last_write().zxid > after, is_outranked: false };
 
         Arbiter {
             settings,
@@ -314,6 +312,11 @@ impl Arbiter {
 
     /// Zab writes `currentEpoch` only once this member has all of its leader's history.
     pub fn enter_epoch(&mut self, facts: &Facts<'_>, epoch: i64, leads: bool) {
+        if leads {
+            assert!(!self.is_damaged(), "a damaged member leads epoch {epoch}");
+            assert!(!self.abstains(), "a member that gives way or waits leads epoch {epoch}");
+        }
+
         self.protect_standalone_writes(facts);
         self.lower_committed_if_due();
         if !leads {
@@ -349,6 +352,9 @@ impl Arbiter {
 
     /// This member begins to serve. A leader passes its server list.
     pub fn begin_serving(&mut self, own_list: Option<&Ensemble>) {
+        assert!(self.finding.is_none(), "a member serves damaged or incomplete data");
+        assert!(self.standalone.is_none(), "a member serves standalone transactions that no epoch has adopted");
+
         let leaders_list = std::mem::take(&mut self.sync).leaders_list;
         self.state.server_lists.clear();
         own_list.or(leaders_list.as_ref()).into_iter().for_each(|list| self.add_list(list));

@@ -96,11 +96,6 @@ impl Arbiter {
         holders.map(|peer| peer.chosen_ms).min().unwrap_or(0)
     }
 
-    fn last_write(&self, facts: &Facts<'_>) -> Zxid {
-        let idle_run = self.standalone.filter(|run| !run.has_writes);
-        facts.data.last_write().min(idle_run.map_or(Zxid(i64::MAX), |run| run.after))
-    }
-
     pub(super) fn own(&self, facts: &Facts<'_>) -> Own {
         let epoch = self.position.witness.map_or(self.epoch, |_| self.epoch_for(Standing::Incomplete, facts.last));
         let has_standalone_writes = self.standalone.is_some_and(|run| run.has_writes);
@@ -110,7 +105,7 @@ impl Arbiter {
             lineage: self.lineage(facts.data),
             rank: (epoch, self.standalone.map_or(facts.last, |run| run.after)),
             committed: if mutant::is(Mutant::CommittedDiscarded) { Zxid::ZERO } else { self.commitment.zxid() },
-            last_write: self.last_write(facts),
+            last_write: facts.data.last_write().zxid,
             service: self.commitment.service(),
             chosen_ms: self.state.time_of_choice(),
             is_chosen: self.choice().is_some(),
@@ -140,8 +135,11 @@ impl Arbiter {
         };
         let backs_choice = matches!(self.position.stance, Stance::Backs(_));
 
-        // In doubt, writes that only this member has count as recent, and any others as old.
+        // A standalone run is as old as its last write. In doubt, writes that only this member has count as recent, and
+        // any others as old.
+        let written_ms = facts.data.last_write().time_ms.filter(|_| own.has_standalone_writes);
         let served_ms = if own.has_served_alone { own.service.latest_ms } else { own.service.earliest_ms };
+        let served_ms = served_ms.min(written_ms.unwrap_or(i64::MAX));
         let recency = Recency {
             choice_age_ms: facts.wall_ms.saturating_sub(chosen_ms),
             service_age_ms: facts.wall_ms.saturating_sub(served_ms),
@@ -263,6 +261,8 @@ impl Arbiter {
 
     fn position_for(&self, own: &Own) -> Position {
         let stance = stance::decide(own, &Vec::from_iter(self.peers.values()));
+        stance::assert_invariants(own, stance, &self.peers);
+
         let is_void = |peer: &&Peer| peer.summary.choice.is_some() && own.has_served_since(peer.chosen_ms);
         let witness = self.peers.values().find(|peer| self.shows_loss(own, stance, &peer.summary));
 
@@ -271,7 +271,7 @@ impl Arbiter {
             is_blank: matches!(stance, Stance::GivesWay(_)) && own.last_write <= Zxid::ZERO,
             witness: witness.map(|peer| (peer.id, peer.summary.acknowledged)),
             voids: self.present_peers().filter(is_void).map(Peer::generation).max().unwrap_or(0),
-            is_outranked: own.has_standalone_writes && self.present_peers().any(|peer| peer.summary.rank > own.rank),
+            is_outranked: self.standalone.is_some() && self.present_peers().any(|peer| peer.summary.rank > own.rank),
         }
     }
 
@@ -498,6 +498,28 @@ fn log_stance(stance: Stance) {
                 member,
                 "another member's history differs, but has all writes of this one; this member will take it"
             );
+        }
+    }
+}
+
+#[cfg(test)]
+impl Peer {
+    /// A running candidate whose choice, if it has one, is as old as its last service.
+    pub fn present(id: ServerId, summary: Summary, served_ms: i64) -> Peer {
+        Peer {
+            id,
+            chosen_ms: served_ms,
+            served_ms,
+            data_rank: summary.rank,
+            heard_ms: 0,
+            is_present: true,
+            is_outsider: false,
+            has_lasting_quorum: false,
+            serves_since_ms: None,
+            is_candidate: true,
+            conflict: None,
+            is_supported: true,
+            summary,
         }
     }
 }

@@ -3,9 +3,9 @@
 //! has the same rule numbers.
 //!
 //! A *summary* is what a voter tells the others about its data. A *write* is a transaction with which a client has
-//! changed a znode. The *rank* is Zab's order, by epoch and zxid. A *choice* is data that the operator has named with
-//! `recover` or `restore --replace`. It is *pending* until it is first served, and then begins a later *generation*.
-//! A member that *gives way* is no candidate, and takes the winner's data.
+//! changed a znode that is not ephemeral. The *rank* is Zab's order, by epoch and zxid. A *choice* is data that the operator
+//! has named with `recover` or `restore --replace`. It is *pending* until it is first served, and then begins a later
+//! *generation*. A member that *gives way* is no candidate, and takes the winner's data.
 //!
 //! The higher rank wins unless one of these rules applies:
 //!
@@ -26,12 +26,18 @@
 //! - Rule 6, in `peers`: unless it gives way, a member follows no leader that lacks its committed transactions.
 //! - Rule 7, in `join`, replaces rule 6 for the writes of a standalone run: unless it gives way, a member gives them up
 //!   only for a quorum that serves other writes in their place.
-//! - Rule 8, in `join`: if the leader may lack some of its writes, the member moves its files to `kept-N`.
+//! - Rule 8, in `join`: a member that follows moves its files to `kept-N` if it has standalone writes, or if the leader
+//!   may lack some of its writes.
 //!
 //! If the histories are equal but the trees differ, `dispute` lets the majority decide.
 //!
-//! A time never orders two histories. It only tells whether this member has served since an event, and each member
-//! measures its own times.
+//! Times decide in rules 2 and 4 only: whether a member has served since a command, and whether a quorum has served since
+//! a peer did. A standalone run counts as served until its last write. Each member measures its own times.
+//!
+//! These rules are closed (R6). A wait after two or more operator mistakes gets no new rule.
+
+#[cfg(test)]
+mod tests;
 
 use super::peers::Peer;
 use crate::consensus::summary::{Standing, Summary};
@@ -40,6 +46,7 @@ use crate::disk::markers::Service;
 use crate::lineage::{Lineage, Relation};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
+use std::collections::BTreeMap;
 
 /// How a member takes part in an election.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -87,7 +94,7 @@ impl Own {
 
     /// Whether the peer has this member's transactions up to `end`.
     pub fn relation_of(&self, peer: &Summary, end: Zxid) -> Relation {
-        peer.lineage.relation_to(&self.lineage.ending_at(end))
+        peer.lineage.relation_up_to(&self.lineage, end)
     }
 
     /// Whether the peer would win the election. If a peer of a lower rank seems to lack this member's
@@ -143,6 +150,31 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
     let winners = candidates().filter(|it| is_unresolved(it) && contains_our_writes(it) || replaces_sessions(it));
     let winner = winners.max_by_key(|peer| (peer.summary.rank, peer.id));
     winner.map_or(Stance::Ordinary, |peer| Stance::GivesWay(Winner::Member(peer.id)))
+}
+
+/// What must hold for every result of [`decide`], whatever the peers claim.
+pub(super) fn assert_invariants(own: &Own, stance: Stance, peers: &BTreeMap<ServerId, Peer>) {
+    match stance {
+        Stance::Ordinary => {}
+        Stance::GivesWay(Winner::Member(id)) => {
+            let has = |end| own.relation_of(&peers[&id].summary, end) == Relation::Contains;
+            let keeps_writes =
+                has(own.last_write) || !own.has_standalone_writes && has(own.last_write.min(own.committed));
+            assert!(keeps_writes, "R1: giving way to server.{id} loses a write");
+        }
+        Stance::GivesWay(Winner::Generation(generation)) | Stance::Backs(generation) => {
+            let binds = |peer: &Peer| peer.generation() == generation && !own.has_served_since(peer.chosen_ms);
+            assert!(
+                peers.values().any(binds),
+                "R3: this member has served since the choice of generation {generation}"
+            );
+        }
+        Stance::Waits(id) => {
+            assert!(peers[&id].is_present, "R4: waiting for server.{id}, which has stopped");
+            assert!(own.last_write > Zxid::ZERO, "R4: waiting for server.{id} without a write to protect");
+            assert!(!peers.values().any(|it| it.summary.serves && !it.is_outsider), "R4: waiting beside a quorum");
+        }
+    }
 }
 
 /// Whether the peer has the same data. That still holds while it gives way, or else two such members could make each
@@ -212,7 +244,7 @@ fn has_other_writes(own: &Own, peer: &Peer) -> bool {
     let theirs = &peer.summary;
     let end = if peer.has_served_alone() { theirs.last_write } else { theirs.last_write.min(theirs.committed) };
 
-    match own.lineage.relation_to(&theirs.lineage.ending_at(end)) {
+    match own.lineage.relation_up_to(&theirs.lineage, end) {
         Relation::Contains => false,
         Relation::Unknown => peer.has_served_alone(),
         Relation::Behind | Relation::Forked(_) => true,

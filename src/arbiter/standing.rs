@@ -93,7 +93,7 @@ impl Arbiter {
             _ if self.stock.stays_out || self.standing() == Standing::Damaged => (Zxid(-1), -1),
             _ if self.is_damaged() => (Zxid::ZERO, 0),
             // Win against the voters whose history the run continues, and against no other.
-            Some(run) if run.has_writes && !run.is_outranked && !self.position.is_outranked => (zxid.next(), epoch),
+            Some(run) if !run.is_outranked && !self.position.is_outranked => (zxid.next(), epoch),
             _ => (zxid, epoch),
         }
     }

@@ -73,13 +73,12 @@ impl Arbiter {
     }
 
     pub fn check_snapshot(&mut self, snapshot: &dyn Data) -> Result<(), Refusal> {
-        // A summary takes all of its sender's own snapshot for writes, so it may show a competitor where there is none.
-        if !self.protects_committed() || self.sync.is_verified && self.sync.replacement.is_none() {
+        if !self.protects_committed() || self.sync.is_verified {
             return Ok(());
         }
 
         let (theirs, ours) = match self.standalone {
-            _ if !self.sync.is_verified && snapshot.contradicts(self.commitment.known()) => (
+            _ if snapshot.contradicts(self.commitment.known()) => (
                 format!("its snapshot of {} has other top-level znodes", snapshot.zxid()),
                 format!("this member's history is committed up to {}", self.commitment.zxid()),
             ),

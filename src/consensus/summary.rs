@@ -30,7 +30,7 @@ pub struct Summary {
     pub rank: (i64, Zxid),
     /// The last transaction that the sender knows to be committed. The sender refuses to follow a leader that lacks it.
     pub committed: Zxid,
-    /// No client has changed a znode after this transaction.
+    /// No client has changed a znode after this transaction, apart from ephemeral ones.
     pub last_write: Zxid,
     /// The last committed transaction that the recipient has acknowledged, as far as the sender knows. If the
     /// recipient's data ends earlier, it has lost transactions.

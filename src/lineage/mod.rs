@@ -9,7 +9,7 @@
 mod tests;
 mod tracker;
 
-pub use tracker::Tracker;
+pub use tracker::{LastWrite, Tracker};
 
 use crate::wire::proto::Zxid;
 use serde::{Deserialize, Serialize};
@@ -28,8 +28,8 @@ fn same(one: Identity, other: Identity) -> Option<bool> {
     Some(one? == other?)
 }
 
-/// One start of a standalone server on a member's data: the last zxid at that time, and a random number. Like a
-/// leader's epoch, a run has one writer. So two copies of it are equal as far as both go.
+/// A directory's departure from its ensemble: the last zxid when a standalone server first started on it, and a random
+/// number. Two copies of a run count as equal as far as both go. That is no proof, because each may have been continued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     pub after: i64,
@@ -290,6 +290,19 @@ impl Lineage {
             _ if self.end() < newest.last => Relation::Behind,
             Some((true, zxid)) if zxid == newest.last => Relation::Contains,
             _ => Relation::Unknown,
+        }
+    }
+
+    /// Whether this history has the transactions of `other` up to `end`. Their own epoch may be unidentified, or too old
+    /// for a lineage. A later epoch that both have proves it too.
+    pub fn relation_up_to(&self, other: &Lineage, end: Zxid) -> Relation {
+        let is_shared = |theirs: &Entry| {
+            self.entries.iter().any(|mine| mine.start == theirs.start && same(mine.id, theirs.id) == Some(true))
+        };
+
+        match self.relation_to(&other.ending_at(end)) {
+            Relation::Unknown if other.entries.iter().any(|it| it.start >= end && is_shared(it)) => Relation::Contains,
+            relation => relation,
         }
     }
 

@@ -1,8 +1,8 @@
 //! Derives a lineage from the transactions that a tree applies.
 
 use super::{Entry, Identity, Lineage};
+use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnHeader;
-use crate::wire::proto::{OpCode, Zxid};
 use std::num::NonZeroU32;
 
 /// Members store and exchange these hashes, so the function must never change.
@@ -12,12 +12,25 @@ pub(super) fn hash(numbers: [i64; 3]) -> Identity {
     NonZeroU32::new((numbers.into_iter().fold(1, mix) >> 32) as u32 | 1)
 }
 
+/// No client has changed a znode after `zxid`, apart from ephemeral ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LastWrite {
+    pub zxid: Zxid,
+    /// The time of that transaction, if it is known.
+    pub time_ms: Option<i64>,
+}
+
+impl LastWrite {
+    pub fn undated(zxid: Zxid) -> Self {
+        LastWrite { zxid, time_ms: None }
+    }
+}
+
 /// Tracks the lineage and the last client write over the transactions that a tree has applied since its snapshot.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Tracker {
     lineage: Lineage,
-    /// The last transaction that may have changed a znode at a client's request.
-    last_write: Option<Zxid>,
+    last_write: Option<LastWrite>,
     /// The time of the last transaction of any kind.
     pub last_time_ms: Option<i64>,
 }
@@ -27,12 +40,7 @@ impl Tracker {
     pub fn observe(&mut self, before: Zxid, header: &TxnHeader) {
         // An observer master may flip the top bit of the xid in an observer's copy.
         let (zxid, id) = (header.zxid(), hash([header.time_ms, header.client_id, (header.cxid & i32::MAX).into()]));
-        match OpCode(header.op) {
-            OpCode::CREATE_SESSION | OpCode::CLOSE_SESSION | OpCode::ERROR => {
-                self.last_write.get_or_insert(before);
-            }
-            _ => self.last_write = Some(zxid),
-        }
+        self.last_write.get_or_insert(LastWrite::undated(before));
         self.last_time_ms = Some(header.time_ms);
 
         match self.lineage.entries.last_mut() {
@@ -50,8 +58,21 @@ impl Tracker {
         self.lineage.ending_at(last)
     }
 
-    /// The zxid after which no client has changed a znode.
-    pub fn last_write(&self, last: Zxid) -> Zxid {
-        self.last_write.unwrap_or(last)
+    /// The transaction that is being applied is a write.
+    pub fn note_write(&mut self, zxid: Zxid, time_ms: i64) {
+        self.last_write = Some(LastWrite { zxid, time_ms: Some(time_ms) });
+    }
+
+    /// The last write of a tree whose last transaction is `last`. Every transaction under its snapshot counts as one,
+    /// unless [`Tracker::learn_last_write`] says otherwise.
+    pub fn last_write(&self, last: Zxid) -> LastWrite {
+        self.last_write.unwrap_or(LastWrite::undated(last))
+    }
+
+    /// `write` is known to be the last one up to the transaction `until`.
+    pub fn learn_last_write(&mut self, write: LastWrite, until: Zxid, last: Zxid) {
+        if (write.zxid..=until).contains(&self.last_write(last).zxid) {
+            self.last_write = Some(write);
+        }
     }
 }

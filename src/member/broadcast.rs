@@ -218,7 +218,13 @@ impl<S: SharedTree> Step<'_, S> {
                 quorum.reloaded(replica.extent(learning.learner.history()), loss, failure, clients, cx);
             }
             (Done::Received(mut tree), Role::Learning(_), Some(quorum)) => {
-                if !quorum.accept_snapshot(&mut tree, &mut replica.digests, clients.engine.rules(), cx) {
+                if !quorum.accept_snapshot(
+                    &mut tree,
+                    self.role.learning().and_then(|learning| learning.snapshots_last_write),
+                    &mut replica.digests,
+                    clients.engine.rules(),
+                    cx,
+                ) {
                     return cx.emit(Output::Job(Job::Reload));
                 }
 

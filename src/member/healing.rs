@@ -354,6 +354,7 @@ impl Learning {
         match packet.kind {
             kind::LEADERINFO => self.consider_offer(packet, quorum, extent, cx),
             kind::DIFF | kind::TRUNC | kind::SNAP => {
+                self.snapshots_last_write = extension::attached(packet).find_map(|it| it.last_write());
                 quorum.arbitrate(extent, cx, |arbiter, facts| arbiter.sync_begins(facts, packet.kind == kind::DIFF));
             }
             kind::NEWLEADER => {

@@ -10,6 +10,7 @@ use super::replica::Extent;
 use super::role::{Learning, Stage};
 use super::{Job, Output, SharedTree};
 use crate::arbiter::Arbiter;
+use crate::lineage::LastWrite;
 use crate::reactor::CloseReason;
 use crate::state::engine::Rules;
 use crate::state::tree::Tree;
@@ -100,10 +101,14 @@ impl Quorum {
     pub(super) fn accept_snapshot(
         &mut self,
         tree: &mut Tree,
+        last_write: Option<Zxid>,
         digests: &mut Digests,
         rules: &Rules,
         cx: &mut Context<impl SharedTree>,
     ) -> bool {
+        if let Some(zxid) = last_write {
+            tree.learn_last_write(LastWrite::undated(zxid), tree.zxid());
+        }
         if !self.check_leader(cx, |arbiter| arbiter.check_snapshot(tree)) {
             return false;
         }

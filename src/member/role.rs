@@ -200,6 +200,8 @@ pub(super) struct Learning {
     pub has_extension: bool,
     /// The leader has announced that it prepares the writes of ClickHouse Keeper.
     pub has_keeper_writes: bool,
+    /// The last write under the snapshot that the leader sends, if it has named one.
+    pub snapshots_last_write: Option<Zxid>,
     pub news: LeaderNews,
     /// Until when a shutdown waits for the forwarded requests.
     pub drain_until_ms: i64,
@@ -224,6 +226,7 @@ impl Learning {
             connected_ms: now.ms(),
             has_extension: false,
             has_keeper_writes: false,
+            snapshots_last_write: None,
             news: Default::default(),
             drain_until_ms: 0,
             learners: Default::default(),

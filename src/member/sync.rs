@@ -10,6 +10,7 @@ use super::replica::Extent;
 use super::role::Role;
 use super::{Output, Settings, SharedTree, Transfer};
 use crate::config::Ensemble;
+use crate::consensus::extension::{self, Extension, Field};
 use crate::consensus::zab::catch_up::{CatchUp, Next};
 use crate::consensus::zab::{self, History, Leader, Learner, LinkId, Plan, ServerId, Violation};
 use crate::mutant::{self, Mutant};
@@ -289,7 +290,11 @@ impl<'a> SyncSender<'a> {
                 }
 
                 tracing::info!(member, %peer, upto = %head.zxid, "SNAP sync: sending a snapshot");
-                cx.send(link, head.encode());
+                let last_write = Extension(vec![Field::LastWrite(cx.shared.read(Tree::last_write).zxid)]);
+                cx.send(
+                    link,
+                    if has_extension { extension::attach(head.encode(), &last_write) } else { head.encode() },
+                );
                 self.learners.set_tree_check(link, TreeCheck::Over);
                 Transfer::Snapshot
             }

@@ -7,7 +7,7 @@
 //! is overwritten in place, which costs only one fsync.
 
 pub use super::member_state::{Committed, Markers, MemberState, Phase, Service};
-pub use super::state_json::FileNotes;
+pub use super::state_json::{FileNotes, SnapshotId, SnapshotNote};
 
 use super::epoch::{EpochFile, valid_epoch};
 use super::state_json::{SECTOR, decode_committed, decode_state, encode_committed, encode_state, names_entry};

@@ -6,9 +6,6 @@ use crate::wire::proto::Zxid;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
-/// The record keeps this many standalone runs, which leaves room in a lineage for the epochs before them.
-const RUNS_MAX: usize = 16;
-
 /// The state record. A change is durable before the member acts on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberState {
@@ -36,11 +33,11 @@ pub struct MemberState {
     pub acknowledged: i64,
     /// The last transaction before a standalone server was started on the directory; -1 if it found no database.
     pub standalone_after: Option<i64>,
-    /// Up to this zxid, the standalone server's clients have changed no znode. This is recorded because it cannot be
-    /// derived from a snapshot.
+    /// Up to this zxid, the standalone server's clients have changed no znode. Only releases 1.0.0 and 1.1.0
+    /// advance it, in place of [`super::markers::SnapshotNote`].
     pub standalone_idle_until: i64,
-    /// The latest starts of a standalone server since `standalone_after`, oldest first. Java and release 1.0.0 record
-    /// none, so their transactions count as part of the run before them.
+    /// The first recorded start of a standalone server since `standalone_after`. Release 1.1.0 records later starts too,
+    /// and Java and release 1.0.0 record none.
     pub standalone_runs: Vec<Run>,
     /// The zxid after which this member's tree differed from its leader's, and the id of that leader, or -1 if it is
     /// unknown or no longer disputed. That leader's tree may have been the wrong one. So if recovery finds the mismatch
@@ -122,8 +119,8 @@ impl MemberState {
     }
 
     /// A standalone server starts on a member's data, which ends at `last`. No other start may have this `id`.
-    pub(crate) fn begin_standalone_run(&mut self, id: u32, last: Zxid, last_write: Zxid, is_new_database: bool) {
-        if self.standalone_after.is_none() || self.is_idle_standalone_run(last_write) {
+    pub(crate) fn begin_standalone_run(&mut self, id: u32, last: Zxid, is_new_database: bool) {
+        if self.standalone_after.is_none() {
             self.standalone_idle_until = last.0;
         }
 
@@ -132,19 +129,15 @@ impl MemberState {
 
         let after = last.0.max(0);
         self.standalone_runs.retain(|run| run.after < after);
-        self.standalone_runs.push(Run { after, id });
-        self.standalone_runs.drain(..self.standalone_runs.len().saturating_sub(RUNS_MAX));
+        if self.standalone_runs.is_empty() {
+            self.standalone_runs.push(Run { after, id });
+        }
     }
 
     /// The data has no standalone transactions any more, or they have become part of the ensemble's history.
     pub(crate) fn forget_standalone_runs(&mut self) {
         self.standalone_after = None;
         self.standalone_runs.clear();
-    }
-
-    /// Whether a standalone server has run on this data, and its clients have changed no znode.
-    pub(crate) fn is_idle_standalone_run(&self, last_write: Zxid) -> bool {
-        self.standalone_after.is_some() && last_write.0 <= self.standalone_idle_until
     }
 
     /// The last zxid from the ensemble, if a standalone server has written since. `last` is the last zxid on disk.
@@ -284,18 +277,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_record_keeps_the_latest_standalone_runs_that_have_left_transactions() {
+    fn a_departure_keeps_the_id_of_the_first_start_that_has_left_a_transaction() {
         let mut state = MemberState::new(1);
-        for (id, last) in [(1, 5), (2, 9), (3, 9), (4, 12), (5, 10)] {
-            state.begin_standalone_run(id, Zxid(last), Zxid(last), false);
+        for id in 1..100 {
+            state.begin_standalone_run(id, Zxid(id.max(5).into()), false);
         }
-        let runs = |state: &MemberState| Vec::from_iter(state.standalone_runs.iter().map(|run| run.id));
-        assert_eq!(runs(&state), [1, 3, 5]);
-
-        for id in 20..100 {
-            state.begin_standalone_run(id, Zxid(id.into()), Zxid(id.into()), false);
-        }
-        assert_eq!((state.standalone_after, runs(&state)), (Some(5), Vec::from_iter(84..100)));
+        assert_eq!((state.standalone_after, state.standalone_runs), (Some(5), vec![Run { after: 5, id: 5 }]));
     }
 
     #[test]

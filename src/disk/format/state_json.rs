@@ -26,6 +26,27 @@ pub struct FileNotes {
     /// The zxid of a fuzzy snapshot that recovery has accepted although the logs lack transactions that the snapshot
     /// contains in part.
     pub fuzzy: Option<i64>,
+    /// For the newest snapshots, oldest first. Earlier releases ignore this field, and drop it when they write the record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub last_writes: Vec<SnapshotNote>,
+}
+
+/// The last write under a snapshot, for which Apache ZooKeeper's format has no place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotNote {
+    pub snapshot: SnapshotId,
+    /// The last transaction that the fuzzy snapshot reflects.
+    pub until: i64,
+    pub zxid: i64,
+    pub time_ms: Option<i64>,
+}
+
+/// Tells a snapshot from another history's that has the same name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotId {
+    pub zxid: i64,
+    pub nodes: u64,
+    pub digest: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -7,6 +7,7 @@
 pub(super) mod diff;
 pub(crate) mod disaster_recovery;
 mod full_disk;
+mod last_write;
 pub(super) mod live_files;
 mod log;
 pub(super) mod purge;

@@ -4,6 +4,7 @@
 use super::Storage;
 use super::snapshot_pacing::Pace;
 use crate::config::SnapshotCompression;
+use crate::disk::markers::SnapshotId;
 use crate::disk::{self, Compression, Disk, STREAM_END, SnapshotWriter, StoreError, encode_node, encode_tables};
 use crate::mutant::{self, Mutant};
 use crate::state::tree::{SnapshotWalk, Tree};
@@ -208,7 +209,7 @@ impl<D: Disk> SnapshotJob<D> {
             self.attempt = Some(attempt);
             return Ok(None);
         };
-        self.storage.note_idle_standalone_run(end.0, tree.read(Tree::last_write));
+        self.record_last_write(&attempt, end, tree);
         let snapshot = self.finish(attempt, end)?;
         if !self.is_partial {
             match disk::forget_outdated(&self.storage.disk, &self.storage.dirs) {
@@ -229,6 +230,15 @@ impl<D: Disk> SnapshotJob<D> {
         let acls = walk.acls().iter().map(|(key, list)| (*key, &**list));
         let writer = SnapshotWriter::begin(disk, dirs, zxid, self.storage.compression(), &sessions, acls)?;
         Ok(Attempt { writer, walk, zxid, nodes: 0, started_us, end: None })
+    }
+
+    /// A directory that is being staged gets no state record this way.
+    fn record_last_write(&self, attempt: &Attempt<D>, (last, digest): (Zxid, i64), tree: &impl ReadTree) {
+        if self.waits_for_log || self.storage.markers().state.is_some() {
+            let digest = (self.storage.config.digest_enabled && !self.is_partial).then_some(digest);
+            let snapshot = SnapshotId { zxid: attempt.zxid.0, nodes: attempt.nodes, digest };
+            self.storage.record_last_write(snapshot, tree.read(Tree::last_write), last);
+        }
     }
 
     fn finish(&self, attempt: Attempt<D>, (last, digest): (Zxid, i64)) -> Result<Snapshot, StoreError> {

@@ -82,7 +82,7 @@ fn counts_as_standalone_write(op: OpCode, txn: Txn<'_>) -> bool {
     log.flush(&[LogEntry { zxid, record: record.into(), since_us: 0 }], |_| {}).unwrap();
     standalone.write_snapshot(&standalone.load().unwrap().tree, false).unwrap();
 
-    member.load().unwrap().tree.last_write().0 > member.markers().state.unwrap().standalone_idle_until
+    member.load().unwrap().tree.last_write().zxid == zxid
 }
 
 #[test]
@@ -91,6 +91,21 @@ fn a_snapshot_keeps_a_standalone_run_without_writes_apart_from_one_with_writes()
 
     let write = Txn::SetData { path: Some("/zookeeper".into()), data: Some(b"x"), version: 1 };
     assert!(counts_as_standalone_write(OpCode::SET_DATA, write));
+}
+
+#[test]
+fn the_recorded_last_write_applies_only_to_its_own_snapshot() {
+    let last = Zxid::new(1, 2);
+    let (storage, _) = member(0, &[Zxid::new(1, 1), last]);
+    storage.save_member_state(&disk::markers::MemberState::new(9)).unwrap();
+    let tree = storage.load().unwrap().tree;
+    assert!(tree.last_write().zxid < last);
+
+    storage.write_snapshot(&tree, false).unwrap();
+    assert_eq!(storage.load().unwrap().tree.last_write(), tree.last_write());
+
+    storage.update_record(|record| record.files.last_writes[0].snapshot.digest = Some(1)).unwrap();
+    assert_eq!(storage.load().unwrap().tree.last_write().zxid, last);
 }
 
 #[test]

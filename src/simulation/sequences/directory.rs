@@ -3,7 +3,7 @@
 use crate::arbiter::Data;
 use crate::disk::Epochs;
 use crate::disk::markers::{Committed, Markers};
-use crate::lineage::{Lineage, Tracker};
+use crate::lineage::{LastWrite, Lineage, Tracker};
 use crate::wire::proto::txn::TxnHeader;
 use crate::wire::proto::{OpCode, Zxid};
 use std::rc::Rc;
@@ -18,27 +18,45 @@ pub struct History {
     pub all: Transactions,
     /// Those that create a znode.
     pub writes: Transactions,
+    /// The tree was loaded from a snapshot, and no epoch has begun since. Only the records identify its transactions.
+    pub is_from_snapshot: bool,
 }
 
 impl History {
-    fn of(headers: Vec<TxnHeader>) -> History {
-        let mut history = History::default();
-        let mut tracker = Tracker::default();
-        let mut last = Zxid::ZERO;
-
-        for header in &headers {
-            tracker.observe(std::mem::replace(&mut last, header.zxid()), header);
-            history.all |= 1 << header.client_id;
-            history.writes |= Transactions::from(header.op == OpCode::CREATE.0) << header.client_id;
-        }
-        History { headers: headers.into(), tracker: tracker.into(), ..history }
-    }
-
     pub fn followed_by(&self, number: u32, epoch: i64, op: OpCode, time_ms: i64) -> History {
         let zxid = self.zxid().max(Zxid(epoch << 32)).next().0;
         let header = TxnHeader { client_id: number.into(), cxid: 0, zxid, time_ms, op: op.0 };
 
-        History::of(self.headers.iter().cloned().chain([header]).collect())
+        let is_write = op == OpCode::CREATE;
+        let mut tracker = Tracker::clone(&self.tracker);
+        tracker.observe(self.zxid(), &header);
+        if is_write {
+            tracker.note_write(header.zxid(), time_ms);
+        }
+
+        History {
+            tracker: tracker.into(),
+            all: self.all | 1 << number,
+            writes: self.writes | Transactions::from(is_write) << number,
+            is_from_snapshot: self.is_from_snapshot && header.zxid().counter() > 1,
+            headers: Rc::new(self.headers.iter().cloned().chain([header]).collect()),
+        }
+    }
+
+    /// This history after a DIFF from `longer`.
+    pub fn continued_by(&self, longer: &History) -> History {
+        longer.headers[self.headers.len()..].iter().fold(self.clone(), |history, next| {
+            history.followed_by(next.client_id as u32, next.zxid >> 32, OpCode(next.op), next.time_ms)
+        })
+    }
+
+    /// This history as it is loaded from a snapshot of its last transaction.
+    pub fn under_snapshot(&self) -> History {
+        let mut tracker = Tracker::default();
+        tracker.last_time_ms = self.tracker.last_time_ms;
+        tracker.learn_last_write(self.last_write(), self.zxid(), self.zxid());
+
+        History { tracker: tracker.into(), is_from_snapshot: true, ..self.clone() }
     }
 
     pub fn has_zxid(&self, zxid: Zxid) -> bool {
@@ -67,12 +85,12 @@ impl Data for History {
         self.tracker.last_time_ms
     }
 
-    fn last_write(&self) -> Zxid {
+    fn last_write(&self) -> LastWrite {
         self.tracker.last_write(self.zxid())
     }
 
     fn last_change(&self) -> Zxid {
-        self.last_write()
+        self.last_write().zxid
     }
 
     fn lineage(&self) -> Lineage {

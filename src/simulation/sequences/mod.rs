@@ -3,7 +3,7 @@
 //!
 //! It runs the shipped arbiter, lineages, safeguards and state records. `site` has the steps, and `rounds` stands in for
 //! the election and Zab, which finish between two steps. `ledger` checks the rules from its own record, and `shape`
-//! merges states. Crashes within a step, snapshots and damage are left to the seeds.
+//! merges states. Crashes within a step, fuzzy snapshots and damage are left to the seeds.
 
 mod directory;
 mod ledger;
@@ -55,8 +55,9 @@ impl Search {
         let Some(rule) = site.ledger.violation else { return Some(site) };
 
         let sequence = Vec::from_iter(site.steps.iter().map(Step::to_string)).join(", ");
-        let is_unusual =
-            |step: &&Step| !matches!(step.0, Action::Start | Action::Stop | Action::Write | Action::Connect);
+        let is_unusual = |step: &&Step| {
+            !matches!(step.0, Action::Start | Action::Stop | Action::SnapshotAndStop | Action::Write | Action::Connect)
+        };
         let kinds = BTreeSet::from_iter(site.steps.iter().filter(is_unusual).map(|step| format!("{:?}", step.0)));
         let rule = format!("{rule} {kinds:?}");
         if self.outcome.violations.get(&rule).is_none_or(|known| sequence.len() < known.len()) {
@@ -120,7 +121,9 @@ pub fn draw(bound: usize, seed: u64) -> String {
     for count in 0..=bound {
         let mut remaining = random.random_range(1..6);
         while remaining > 0 || count < bound && site.counted_steps().is_empty() {
-            site.take(*site.ordinary_steps().choose(&mut random).expect("a member can always start or stop"));
+            // A real server chooses the time of its snapshots itself.
+            let steps = Vec::from_iter(site.ordinary_steps().into_iter().filter(|it| it.0 != Action::SnapshotAndStop));
+            site.take(*steps.choose(&mut random).expect("a member can always start or stop"));
             remaining -= 1;
         }
         if let Some(step) = site.counted_steps().choose(&mut random).filter(|_| count < bound) {

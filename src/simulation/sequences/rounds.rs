@@ -334,7 +334,8 @@ impl Site {
             }
             self.ask(n, |arbiter, _| arbiter.prepare_for_snapshot(theirs.zxid()));
         }
-        self.directory(n).history = theirs;
+        let is_continued = is_diff && theirs.contains(&own);
+        self.directory(n).history = if is_continued { own.continued_by(&theirs) } else { theirs.under_snapshot() };
         self.check_kept(n, &own);
 
         let epoch = self.hosts[leader].directory.epochs.current;

@@ -35,7 +35,7 @@ impl Placed<'_> {
     fn was_alone(self) -> bool {
         let Directory { history, markers, .. } = self.directory;
         markers.state.as_ref().is_some_and(|state| {
-            state.standalone_after.is_some_and(|after| history.last_write().0 > after)
+            state.standalone_after.is_some_and(|after| history.last_write().zxid.0 > after)
                 || state.server_lists.iter().any(|list| list.matches("server.").count() == 1)
         })
     }
@@ -48,6 +48,11 @@ impl Placed<'_> {
         served.latest_ms.max(unrecorded.unwrap_or(0)) - self.clock_error_ms
     }
 
+    /// The time that rule 4 uses for a standalone run.
+    fn written_ms(self) -> Option<i64> {
+        self.directory.history.last_write().time_ms.filter(|_| self.was_alone()).map(|ms| ms - self.clock_error_ms)
+    }
+
     fn alone(self) -> u64 {
         let Directory { history, epochs, markers, .. } = self.directory;
         let record = markers.state.as_ref().map(|state| {
@@ -55,9 +60,16 @@ impl Placed<'_> {
             let has_run = state.standalone_writes_after(history.zxid()).is_some();
             (std::mem::discriminant(&state.phase), state.phase == Phase::Chosen { rolls_back: true }, is_copy, has_run)
         });
-        let knows_commits = markers.committed.zxid >= history.last_write().0;
+        let knows_commits = markers.committed.zxid >= history.last_write().zxid.0;
 
-        hash((record, self.was_alone(), knows_commits, epochs.current == 0, history.writes == 0))
+        hash((
+            record,
+            self.was_alone(),
+            knows_commits,
+            epochs.current == 0,
+            history.writes == 0,
+            history.is_from_snapshot,
+        ))
     }
 
     fn beside(self, other: Self) -> u64 {
@@ -72,8 +84,8 @@ impl Placed<'_> {
         let has_choice = other.generation() > self.generation() || other.is_chosen();
         let chosen_ms = other.directory.markers.state.as_ref().map(|it| it.time_of_choice() - other.clock_error_ms);
         let voids = chosen_ms.filter(|_| has_choice).map(|at_ms| self.served_ms() > at_ms);
-        let is_later =
-            (!own.has_writes_of(theirs) && (is_fork || wins_without)).then(|| self.served_ms() > other.served_ms());
+        let is_later = (!own.has_writes_of(theirs) && (is_fork || wins_without))
+            .then(|| [Some(other.served_ms()), other.written_ms()].map(|ms| Some(self.served_ms()) > ms));
 
         hash((data, wins_without, is_witness, voids, is_later))
     }

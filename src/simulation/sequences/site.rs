@@ -18,6 +18,8 @@ const CLOCK_ERROR_MS: i64 = 86_400_000;
 pub enum Action {
     Start,
     Stop,
+    /// The server writes a snapshot and stops, so that its next start replays no log.
+    SnapshotAndStop,
     /// A client opens a session and creates a znode.
     Write,
     /// A client only opens a session.
@@ -133,7 +135,10 @@ impl Site {
             (Mode::Stopped, Some((owner, _))) if *owner == n => &[Action::Start, Action::Restore, Action::RollBack][..],
             (Mode::Stopped, Some(_)) => &[Action::Start, Action::Restore],
             (Mode::Stopped, None) => &[Action::Start],
-            _ if self.hosts[n].leader == Some(n) => &[Action::Stop, Action::Write, Action::Connect],
+            _ if self.hosts[n].leader == Some(n) => {
+                &[Action::Stop, Action::SnapshotAndStop, Action::Write, Action::Connect]
+            }
+            _ if self.hosts[n].leader.is_some() => &[Action::Stop, Action::SnapshotAndStop],
             _ => &[Action::Stop],
         };
         HOSTS.into_iter().flat_map(|n| actions(n).iter().map(move |action| Step(*action, n))).collect()
@@ -170,6 +175,10 @@ impl Site {
             Action::StartAlone => self.start(n, Mode::SoleVoter),
             Action::StartStandalone => self.start_standalone(n),
             Action::Stop => self.stop(n),
+            Action::SnapshotAndStop => {
+                self.stop(n);
+                self.directory(n).history = self.history(n).under_snapshot();
+            }
             Action::Write => self.request(n, OpCode::CREATE),
             Action::Connect => self.request(n, OpCode::CREATE_SESSION),
             Action::Wipe => self.replace(n, Rc::default(), Mishap::Wiped),
@@ -207,7 +216,7 @@ impl Site {
         markers.state.iter_mut().for_each(MemberState::end_choice_for_standalone);
         if epochs.current > 0 {
             let state = markers.state.get_or_insert_with(|| MemberState::new(epochs.accepted));
-            state.begin_standalone_run(run_id, history.zxid(), history.last_write(), false);
+            state.begin_standalone_run(run_id, history.zxid(), false);
         }
     }
 
@@ -228,7 +237,7 @@ impl Site {
         }
 
         for member in self.hosts_where(|host| host.leader == Some(leader)) {
-            self.directory(member).history = history.clone();
+            self.directory(member).history = self.history(member).continued_by(&history);
         }
         self.share_progress(leader);
     }

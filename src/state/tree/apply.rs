@@ -9,7 +9,7 @@ use crate::wire::proto::acl::Acl;
 use crate::wire::proto::owner::{CONTAINER_OWNER, TTL_MAX_MS, TTL_OWNER};
 use crate::wire::proto::records::{Stat, StatPersisted};
 use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
-use crate::wire::proto::{ErrorCode, OpCode, path};
+use crate::wire::proto::{ErrorCode, OpCode, Zxid, path};
 
 /// The result of a transaction, from which its reply is built.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,9 +140,13 @@ impl Tree {
         txn: &'a Txn<'_>,
         changes: &mut Changes<'_>,
     ) -> Outcome<'a> {
+        let mut deleted = None;
         let outcome = match txn {
             Txn::Create(create) => self.create(context, op, create, changes),
-            Txn::Delete { path } => self.delete(context, path.as_deref().unwrap_or(""), changes),
+            Txn::Delete { path } => self.delete(context, path.as_deref().unwrap_or(""), changes).map(|stat| {
+                deleted = Some(stat);
+                Outcome::Done
+            }),
             Txn::SetData { path, data, version } => {
                 let set = self.set_data(context, path.as_deref().unwrap_or(""), *data, *version, changes);
                 set.map(|stat| match op {
@@ -159,6 +163,21 @@ impl Tree {
                 unreachable!("the decoder admits no session or multi inside a multi")
             }
         };
+
+        // A fuzzy snapshot may lack the znode, or have a later one at its path. The operation then counts as a write.
+        let is_ephemeral = |owner, czxid| owner != 0 && czxid <= context.zxid && self.sessions().contains_key(&owner);
+        let is_write = match (txn, &outcome) {
+            (Txn::Error { .. } | Txn::Check { .. }, _) => false,
+            (Txn::Create(create), _) => create.kind != CreateKind::Ephemeral,
+            (_, Ok(Outcome::Set(stat))) => !is_ephemeral(stat.ephemeral_owner, stat.czxid),
+            _ => {
+                op != OpCode::DELETE_CONTAINER && !deleted.is_some_and(|it| is_ephemeral(it.ephemeral_owner, it.czxid))
+            }
+        };
+        if is_write && context.zxid > self.zxid.0 {
+            self.tracker.note_write(Zxid(context.zxid), context.time_ms);
+        }
+
         outcome.unwrap_or_else(Outcome::Failed)
     }
 
@@ -235,20 +254,16 @@ impl Tree {
         }
     }
 
-    fn delete(
-        &mut self,
-        context: Context,
-        full: &str,
-        changes: &mut Changes<'_>,
-    ) -> Result<Outcome<'static>, ErrorCode> {
+    fn delete(&mut self, context: Context, full: &str, changes: &mut Changes<'_>) -> Result<StatPersisted, ErrorCode> {
         let (parent_path, _) = path::split(full).ok_or(ErrorCode::NO_NODE)?;
         let id = self.find(full).filter(|id| *id != NodeId::ROOT);
         let parent = id.map(|id| self.node(id).parent).or_else(|| self.find(parent_path)).ok_or(ErrorCode::NO_NODE)?;
         // Do this even if the node is missing: a fuzzy snapshot may have serialized the parent before the delete.
         self.raise_pzxid(parent, parent_path, context.zxid);
         let id = id.ok_or(ErrorCode::NO_NODE)?;
+        let stat = self.node(id).stat;
         self.delete_node(context, id, full, changes);
-        Ok(Outcome::Done)
+        Ok(stat)
     }
 
     pub(super) fn raise_pzxid(&mut self, parent: NodeId, parent_path: &str, zxid: i64) {
@@ -289,7 +304,7 @@ impl Tree {
         self.remember(context.zxid, ChangeKind::DataSet, full, self.node(id).acl, AclId::OPEN);
         if let Some(changes) = changes {
             changes.push(Change {
-                zxid: crate::wire::proto::Zxid(context.zxid),
+                zxid: Zxid(context.zxid),
                 kind: ChangeKind::DataSet,
                 path: full.into(),
                 audience: self.audience(self.node(id).acl),
@@ -359,7 +374,7 @@ impl Tree {
 
     fn change(&self, context: Context, kind: ChangeKind, full: &str, acl: AclId, parent: NodeId) -> Change {
         Change {
-            zxid: crate::wire::proto::Zxid(context.zxid),
+            zxid: Zxid(context.zxid),
             kind,
             path: full.into(),
             audience: self.audience(acl),

@@ -1,7 +1,7 @@
 //! What a tree knows about the transactions that made it.
 
 use super::Tree;
-use crate::lineage::{Lineage, Tracker};
+use crate::lineage::{LastWrite, Lineage, Tracker};
 use crate::wire::proto::{Zxid, path};
 
 impl Tree {
@@ -15,9 +15,13 @@ impl Tree {
         self.tracker.lineage(self.last_transaction())
     }
 
-    /// No client has changed a znode after this transaction.
-    pub(crate) fn last_write(&self) -> Zxid {
+    pub(crate) fn last_write(&self) -> LastWrite {
         self.tracker.last_write(self.last_transaction())
+    }
+
+    /// A snapshot does not show which of its transactions were writes. `write` was the last one up to `until`.
+    pub(crate) fn learn_last_write(&mut self, write: LastWrite, until: Zxid) {
+        self.tracker.learn_last_write(write, until, self.last_transaction());
     }
 
     pub(crate) fn last_time_ms(&self) -> Option<i64> {
@@ -35,5 +39,50 @@ impl Tree {
         let config = self.find(path::CONFIG);
         let stats = self.pages.iter().filter(|(id, _)| Some(*id) != config).map(|(_, node)| &node.stat);
         Zxid(stats.map(|stat| stat.mzxid.max(stat.pzxid)).fold(0, i64::max))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::proto::OpCode;
+    use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
+
+    fn create(path: &str, kind: CreateKind) -> (OpCode, Txn<'_>) {
+        let txn = CreateTxn { path: Some(path.into()), data: None, acl: None, kind, parent_cversion: -1 };
+        (OpCode::CREATE, Txn::Create(txn))
+    }
+
+    #[test]
+    fn only_a_clients_change_of_a_znode_that_is_not_ephemeral_is_a_write() {
+        let set =
+            |path: &'static str| (OpCode::SET_DATA, Txn::SetData { path: Some(path.into()), data: None, version: 1 });
+        let acl =
+            |path: &'static str| (OpCode::SET_ACL, Txn::SetAcl { path: Some(path.into()), acl: None, version: 1 });
+        let delete = |op, path: &'static str| (op, Txn::Delete { path: Some(path.into()) });
+        let multi = |items| (OpCode::MULTI, Txn::Multi(items));
+        let steps = [
+            ((OpCode::CREATE_SESSION, Txn::CreateSession { timeout_ms: 1 }), false),
+            (create("/p", CreateKind::Persistent), true),
+            (create("/c", CreateKind::Container), true),
+            (create("/e", CreateKind::Ephemeral), false),
+            (set("/e"), false),
+            (set("/c"), true),
+            (acl("/e"), false),
+            (acl("/p"), true),
+            (multi(vec![set("/p"), set("/e")]), true),
+            (multi(vec![set("/p"), (OpCode::ERROR, Txn::Error { err: -101 })]), false),
+            (multi(vec![delete(OpCode::DELETE, "/e"), create("/f", CreateKind::Ephemeral)]), false),
+            (delete(OpCode::DELETE_CONTAINER, "/c"), false),
+            (delete(OpCode::DELETE, "/p"), true),
+            (delete(OpCode::DELETE, "/missing-from-a-fuzzy-snapshot"), true),
+            ((OpCode::CLOSE_SESSION, Txn::CloseSession { paths: Some(vec![Some("/f".into())]) }), false),
+        ];
+
+        let mut tree = Tree::new(Default::default(), true);
+        for (zxid, ((op, txn), is_write)) in (1..).zip(steps) {
+            tree.apply(&TxnHeader { client_id: 7, cxid: 0, zxid, time_ms: zxid, op: op.0 }, &txn, None);
+            assert_eq!(tree.last_write().zxid == Zxid(zxid), is_write, "{txn:?}");
+        }
     }
 }

@@ -224,7 +224,7 @@ impl<D: Disk> Storage<D> {
                 repair = EpochRepair::plan(disk, dirs, record.markers.state.as_ref(), last);
             } else if self.valid_epoch(EpochFile::Current).max(recorded) > Some(0) || has_history {
                 let is_new = fresh != Fresh::No;
-                self.member_state(record).begin_standalone_run(self.run_id, last, tree.last_write(), is_new);
+                self.member_state(record).begin_standalone_run(self.run_id, last, is_new);
             }
             if let Some(EpochRepair { epochs, is_exact }) = repair {
                 let state = self.member_state(record);
@@ -244,20 +244,6 @@ impl<D: Disk> Storage<D> {
         );
         self.write_epoch(EpochFile::Accepted, accepted)?;
         self.write_epoch(EpochFile::Current, current)
-    }
-
-    /// Runs before a snapshot up to `last` is completed. A later start reads no log before that snapshot, and would take
-    /// a standalone server's sessions for writes. If the record cannot be written, that start counts the sessions as
-    /// writes, which loses no data.
-    pub(in crate::disk::procedures) fn note_idle_standalone_run(&self, last: Zxid, last_write: Zxid) {
-        let applies = !self.config.is_quorum() && self.config.self_healing_enabled();
-        if !applies || !self.markers().state.is_some_and(|state| state.is_idle_standalone_run(last_write)) {
-            return;
-        }
-
-        if let Err(error) = self.update_record(|record| self.member_state(record).standalone_idle_until = last.0) {
-            tracing::warn!(%error, "cannot record that this standalone server has taken no writes");
-        }
     }
 
     /// The epochs of a member whose data cannot be used. Its `currentEpoch` stays as it is, even if it is invalid.

@@ -110,6 +110,7 @@ impl<D: Disk> Storage<D> {
         // Zxid -1 is below every client's last zxid, so an uninitialized server refuses all connections.
         let is_uninitialized = recovered.fresh == Fresh::Uninitialized;
         tree.set_zxid(if is_uninitialized { Zxid(-1) } else { recovered.last_zxid.max(tree.zxid()) });
+        self.recall_last_write(&recovered, &mut tree);
         let ms = |time: Duration| time.as_millis() as i64;
         let (snapshot_ms, replay_ms) = (ms(recovered.snapshot_time), ms(recovered.replay_time));
         let (nodes, sessions, replayed) = (tree.node_count(), tree.sessions().len(), recovered.replayed);
