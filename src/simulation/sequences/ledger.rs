@@ -45,6 +45,11 @@ pub struct Ledger {
     /// The transactions of standalone servers, and whether a backup or Java has taken over some of them.
     pub standalone: Transactions,
     pub has_unmarked_run: bool,
+    /// The accidents and commands so far.
+    pub counted_steps: u8,
+    /// A backup or Java has left data without a record of its lineage.
+    pub has_lost_lineage: bool,
+    pub has_snapshot: bool,
 
     pub accepted_loss: Option<&'static str>,
     pub violation: Option<&'static str>,
@@ -58,6 +63,11 @@ impl Ledger {
     /// The members' evidence is wrong, so a guard may be needless.
     fn is_misled(&self) -> bool {
         self.has_moved_clock || self.has_unmarked_run
+    }
+
+    /// R6: after two accidents or commands, a snapshot without a record may leave two histories impossible to compare.
+    pub fn may_lack_proof(&self) -> bool {
+        self.counted_steps >= 2 && self.has_lost_lineage && self.has_snapshot
     }
 
     pub fn acknowledged(&mut self, write: Transactions, is_lone: bool) {
@@ -180,7 +190,7 @@ impl Site {
 
         let rule = match self.quorum_leader() {
             None if running.len() > 1 && running.iter().all(is_silent) => "R4: a quorum waits, and no member says why",
-            _ if ledger.is_misled() => return,
+            _ if ledger.is_misled() || ledger.may_lack_proof() => return,
             Some(leader) if waiting.any(|n| self.history(leader).has_writes_of(self.history(n))) => {
                 "R4: a member stays out, and has no write to protect"
             }

@@ -36,6 +36,7 @@ struct Search {
     seen: HashSet<u64>,
     /// The states in which a guard's command has been tried.
     remedied: HashSet<u64>,
+    skips_snapshots: bool,
     outcome: Outcome,
 }
 
@@ -55,9 +56,7 @@ impl Search {
         let Some(rule) = site.ledger.violation else { return Some(site) };
 
         let sequence = Vec::from_iter(site.steps.iter().map(Step::to_string)).join(", ");
-        let is_unusual = |step: &&Step| {
-            !matches!(step.0, Action::Start | Action::Stop | Action::SnapshotAndStop | Action::Write | Action::Connect)
-        };
+        let is_unusual = |step: &&Step| !step.0.is_ordinary();
         let kinds = BTreeSet::from_iter(site.steps.iter().filter(is_unusual).map(|step| format!("{:?}", step.0)));
         let rule = format!("{rule} {kinds:?}");
         if self.outcome.violations.get(&rule).is_none_or(|known| sequence.len() < known.len()) {
@@ -70,7 +69,9 @@ impl Search {
     fn explore(&mut self, start: Site, mut visit: impl FnMut(Site)) {
         let mut queue = VecDeque::from([start]);
         while let Some(site) = queue.pop_front() {
-            queue.extend(site.ordinary_steps().into_iter().filter_map(|step| self.advance(&site, step)));
+            let mut steps = site.ordinary_steps();
+            steps.retain(|step| step.0 != Action::SnapshotAndStop || !self.skips_snapshots);
+            queue.extend(steps.into_iter().filter_map(|step| self.advance(&site, step)));
             visit(site);
         }
     }
@@ -79,7 +80,8 @@ impl Search {
 /// Tries all sequences with up to `bound` accidents and commands. With a `bug`, it stops soon after a violation.
 pub fn search(bound: usize, bug: Option<Mutant>) -> Outcome {
     mutant::choose(bug);
-    let mut search = Search::default();
+    // Snapshots multiply the states by eight.
+    let mut search = Search { skips_snapshots: bound > 2 || bug.is_some(), ..Search::default() };
     let mut level = Vec::new();
     search.explore(Site::deployed(), |site| level.push(site));
 

@@ -322,8 +322,11 @@ impl Site {
         let is_diff = answer.abstention.is_none() && (own.all == 0 || theirs.has_zxid(own.zxid()));
         self.ask(n, |arbiter, facts| arbiter.sync_begins(facts, is_diff));
 
+        // The model has no fingerprints. A real learner finds this at NEWLEADER, and begins a dispute.
+        let is_disputed = is_diff && !theirs.contains(&own) && self.ledger.may_lack_proof() && own.is_from_snapshot;
+
         // Without a record of a standalone run, only the digests show that.
-        if is_diff && !theirs.contains(&own) && !self.ledger.has_unmarked_run {
+        if is_diff && !theirs.contains(&own) && !self.ledger.has_unmarked_run && !is_disputed {
             self.ledger.violate("a DIFF mixes two histories");
         } else if !is_diff {
             let check = |it: &mut Arbiter, facts: &Facts<'_>| {
@@ -336,7 +339,9 @@ impl Site {
         }
         let is_continued = is_diff && theirs.contains(&own);
         self.directory(n).history = if is_continued { own.continued_by(&theirs) } else { theirs.under_snapshot() };
-        self.check_kept(n, &own);
+        if !is_disputed {
+            self.check_kept(n, &own);
+        }
 
         let epoch = self.hosts[leader].directory.epochs.current;
         let list = self.list(leader);

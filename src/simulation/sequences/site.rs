@@ -43,6 +43,12 @@ pub enum Action {
     ClockBack,
 }
 
+impl Action {
+    pub fn is_ordinary(self) -> bool {
+        matches!(self, Action::Start | Action::Stop | Action::SnapshotAndStop | Action::Write | Action::Connect)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step(pub Action, pub usize);
 
@@ -169,6 +175,8 @@ impl Site {
         let Step(action, n) = step;
         self.steps.push(step);
         self.now_ms += STEP_MS;
+        self.ledger.counted_steps += u8::from(!action.is_ordinary() && action != Action::Save);
+        self.ledger.has_lost_lineage |= matches!(action, Action::Restore | Action::JavaWithout);
 
         match action {
             Action::Start => self.start(n, Mode::Member),
@@ -202,6 +210,7 @@ impl Site {
         }
 
         self.now_ms += 1;
+        self.ledger.has_snapshot |= HOSTS.into_iter().any(|n| self.history(n).is_from_snapshot);
         self.before = HOSTS.map(|n| self.history(n).writes);
         self.settle();
         self.check();
