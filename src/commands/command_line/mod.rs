@@ -173,6 +173,29 @@ fn without_unknown_topic<'a>(tree: &clap::Command, arguments: &'a [String]) -> &
     &arguments[..=known.count()]
 }
 
+/// Whether a long option of this command, or of one below it, takes a value.
+fn takes_value(command: &clap::Command, long: &str) -> Option<bool> {
+    let own =
+        command.get_arguments().find(|arg| arg.get_long() == Some(long)).map(|arg| arg.get_action().takes_values());
+    own.or_else(|| command.get_subcommands().find_map(|inner| takes_value(inner, long)))
+}
+
+/// Moves the names of commands ahead of the options, so that `session --server zk1 show` works too.
+fn put_commands_first(command: &clap::Command, arguments: &mut [String]) {
+    let mut at = 0;
+    while let Some(option) = arguments.get(at).and_then(|argument| argument.strip_prefix("--")) {
+        let Some(has_value) = (if option.contains('=') { Some(false) } else { takes_value(command, option) }) else {
+            return;
+        };
+        at += 1 + usize::from(has_value);
+    }
+
+    if let Some(inner) = arguments.get(at).and_then(|name| command.find_subcommand(name)) {
+        arguments[..=at].rotate_right(1);
+        put_commands_first(inner, &mut arguments[1..]);
+    }
+}
+
 /// Runs the command that `arguments` name; the first of them is the program's name. For a server, it calls `serve` with
 /// the configuration's arguments and the system properties.
 pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties) -> ExitCode) -> ExitCode {
@@ -185,7 +208,8 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
     if rest[0] == "cli" {
         return ExitCode::from(cli::run(rest[1..].iter().cloned(), environment));
     }
-    let arguments = &arguments[..=without_unknown_topic(&tree, rest).len()];
+    let mut arguments = arguments[..=without_unknown_topic(&tree, rest).len()].to_vec();
+    put_commands_first(&tree, &mut arguments[1..]);
     let parsed = CommandLine::from_arg_matches(&tree.get_matches_from(arguments));
     match parsed.unwrap_or_else(|error| error.exit()).command {
         // Only `oxkeeper -- cli` and the like get here.

@@ -105,3 +105,24 @@ fn help_and_version_accept_any_arguments() {
         assert_eq!(without_unknown_topic(&tree(), &arguments(line)), arguments(kept));
     }
 }
+
+#[test]
+fn options_may_precede_their_command() {
+    for (line, expected) in [
+        ("session --server a show /b", "session show --server a /b"),
+        (
+            "session --json --server=a --force expire 1 --admin 1=b:1",
+            "session expire --json --server=a --force 1 --admin 1=b:1",
+        ),
+        ("--server a member --format json list", "member list --server a --format json"),
+        ("session --server show", "session --server show"),
+        ("session --server", "session --server"),
+        ("session --help show", "session --help show"),
+        ("-- cli", "-- cli"),
+    ] {
+        let mut moved = arguments(line);
+        put_commands_first(&tree(), &mut moved);
+        assert_eq!(moved.join(" "), expected);
+        assert!(line == expected || parse(expected).is_ok(), "{line}");
+    }
+}
