@@ -7,6 +7,7 @@ use std::time::Duration;
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 
 use crate::commands::connect;
+use crate::os::admin_socket;
 use crate::os::http_client::{self, NotHttp, Timeout};
 use crate::security::tls::Dialler;
 use crate::survey::Report;
@@ -23,6 +24,8 @@ pub(crate) struct AdminUrl {
     pub server: String,
     /// `admin.commandURL`, without a slash at its end.
     pub path: String,
+    /// The commands go to the local socket of this process, and `server` only names it.
+    pub pid: Option<u32>,
 }
 
 pub(crate) struct Request<'a> {
@@ -56,7 +59,11 @@ impl AdminUrl {
     pub(crate) fn parse(text: &str) -> AdminUrl {
         let rest = text.strip_prefix("https://").or(text.strip_prefix("http://")).unwrap_or(text).trim_end_matches('/');
         let (server, path) = rest.find('/').map_or((rest, "/commands"), |at| rest.split_at(at));
-        AdminUrl { is_https: text.starts_with("https://"), server: server.into(), path: path.into() }
+        AdminUrl { is_https: text.starts_with("https://"), server: server.into(), path: path.into(), pid: None }
+    }
+
+    pub(crate) fn of_process(pid: u32) -> AdminUrl {
+        AdminUrl { is_https: false, server: format!("process {pid}"), path: String::new(), pid: Some(pid) }
     }
 
     /// The admin server of the server whose client address is `server`.
@@ -87,6 +94,7 @@ impl AdminUrl {
             is_https,
             server: connect::address(&host, admin.address.port()),
             path: admin.command_url.clone(),
+            pid: None,
         })
     }
 
@@ -105,6 +113,12 @@ impl AdminUrl {
     }
 
     fn exchange(&self, request: &Request<'_>) -> io::Result<hyper::Response<Vec<u8>>> {
+        if let Some(pid) = self.pid {
+            let message = hyper::Request::builder().method(request.method).uri(format!("/{}", request.command));
+            let message = message.body(Vec::new()).map_err(io::Error::other)?;
+            return admin_socket::send(pid, message, Timeout::Idle(request.timeout), RESPONSE_BYTES_MAX);
+        }
+
         let socket = http_client::connect(&self.server, || Ok(CONNECT_TIMEOUT))?;
         // On its own machine, the server rejects most host names, to prevent DNS rebinding.
         let peer = socket.peer_addr()?;
@@ -138,7 +152,7 @@ mod tests {
 
     #[test]
     fn the_scheme_and_the_path_are_optional() {
-        let url = |is_https, path: &str| AdminUrl { is_https, server: "zk1:8080".into(), path: path.into() };
+        let url = |is_https, path: &str| AdminUrl { is_https, server: "zk1:8080".into(), path: path.into(), pid: None };
         assert_eq!(AdminUrl::parse("zk1:8080"), url(false, "/commands"));
         assert_eq!(AdminUrl::parse("http://zk1:8080/"), url(false, "/commands"));
         assert_eq!(AdminUrl::parse("https://zk1:8080/zk/admin/"), url(true, "/zk/admin"));

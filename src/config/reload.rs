@@ -32,6 +32,7 @@ const RELOADABLE: &[&str] = &[
     name::autopurge_snap_retain_count,
     name::autopurge_purge_interval_hours,
     name::super_digest,
+    name::admin_require_administrator,
     name::sasl_super_password,
     name::four_letter_word_whitelist,
     name::slow_request_threshold_ms,

@@ -368,6 +368,9 @@ methods {
         "Enable the admin command move_leader.";
     admin_log_level_enabled: bool = Key::prop("admin.logLevel.enabled", Truth, "true", Now),
         "Enable the admin command log_level.";
+    admin_require_administrator: bool = Key::prop("admin.requireAdministrator", Truth, "false", Now),
+        "Take the privileged commands of the admin port only from the super user, or from a digest or ip identity to \
+         which the ACL of / grants ADMIN.";
     status_report_enabled: bool = Key::prop("statusReport.enabled", Truth, "true", Now),
         "Tell oxkeeper status and the other members' web pages the server list, digests and free disk space, on the client \
          port. If clients must authenticate, this is done only if the key is set explicitly.";

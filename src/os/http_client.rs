@@ -85,7 +85,7 @@ pub(crate) fn send<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     })
 }
 
-async fn exchange(
+pub(super) async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Request<Vec<u8>>,
     timeout: Timeout,

@@ -2,6 +2,7 @@
 //!
 //! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 
+pub(crate) mod admin_socket;
 pub mod clock;
 pub(crate) mod http_client;
 pub(crate) mod log_limit;

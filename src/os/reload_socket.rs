@@ -12,11 +12,15 @@ use tokio::time::timeout;
 const CALLER_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+fn address(pid: u32) -> io::Result<SocketAddr> {
+    named_address(pid, "reload")
+}
 
 /// An abstract address, which leaves no file behind.
-fn address(pid: u32) -> io::Result<SocketAddr> {
-    let address = platform::unix_address(format!("@oxkeeper/{pid}/reload").as_ref())?;
+pub(super) fn named_address(pid: u32, name: &str) -> io::Result<SocketAddr> {
+    let address = platform::unix_address(format!("@oxkeeper/{pid}/{name}").as_ref())?;
     match address.as_pathname() {
         None => Ok(address),
         Some(_) => Err(io::Error::new(io::ErrorKind::Unsupported, "this needs Linux")),

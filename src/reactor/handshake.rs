@@ -57,10 +57,6 @@ impl Handshake {
 
 impl Reactor {
     pub(super) fn connect(&mut self, tree: &Tree, number: Number, frame: &[u8], now_ms: i64, turn: &mut Turn) {
-        if self.is_blocked(number) {
-            return self.disconnect(number, CloseReason::Blocked, turn);
-        }
-
         let Some(connection) = self.connections.get_mut(number) else { return };
         let stock_frame;
         (connection.framing, stock_frame) = match self.keeper.as_ref().map_or(Ok(None), |_| Framing::negotiate(frame)) {
@@ -79,6 +75,9 @@ impl Reactor {
             }
             return self.disconnect(number, CloseReason::BadRequest, turn);
         };
+        if self.exclusions.block_of(&self.settings.policy, connection, request.session_id).is_some() {
+            return self.disconnect(number, CloseReason::Blocked, turn);
+        }
         // The request of a client older than ZooKeeper 3.4 ends before the readOnly field.
         let wants_read_only = reader.bool();
         connection.handshake.has_read_only_field = wants_read_only.is_ok();

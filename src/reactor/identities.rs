@@ -114,7 +114,7 @@ impl Reactor {
                 if !new.is_empty() {
                     self.add_identities(number, new);
                 }
-                // After a mere close, the client would keep its session and its locks by reconnecting.
+                // After a mere close, the client would reconnect at once.
                 if self.is_blocked(number) {
                     return self.close_with_error(number, (xid, 0, ErrorCode::AUTH_FAILED), CloseReason::Blocked, turn);
                 }

@@ -79,7 +79,7 @@ pub use watches::{Number, WatchKind, WatcherType, Watches};
 pub(crate) use by_number::ByNumber;
 pub(crate) use catch_up::CatchUps;
 pub(crate) use close_reason::CloseReason;
-pub(crate) use exclusions::Bar;
+pub(crate) use exclusions::{Bar, Spared};
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, WRITE_WORK_MAX};
 pub(crate) use linearizable::Linearizable;

@@ -199,7 +199,8 @@ impl Server {
     }
 
     /// Lets `oxkeeper reload` read the files again. `config` is the configuration of the start, and `system` has the
-    /// properties with which it was loaded. `oxkeeper reload --pid` reaches the first such server of a process.
+    /// properties with which it was loaded. The first such server of a process also takes `reload`, `session` and
+    /// the like on local sockets, from root and its own user.
     pub fn enable_reload(&self, config: &Config, system: &SystemProperties) {
         let live = self.started.live.clone();
         live.enable(ConfigFile::new(config, system));
@@ -215,6 +216,9 @@ impl Server {
         let serving = crate::os::reload_socket::listen(reload).map_err(ServerError::system("reload socket"));
         if let Err(error) = serving.and_then(|serving| task_thread("reload", serving)) {
             tracing::info!(%error, "oxkeeper reload reaches this server only through the admin port");
+        }
+        if let Some(Err(error)) = self.started.local_admin.upgrade().map(|admin| admin.listen()) {
+            tracing::info!(%error, "oxkeeper session reaches this server only through the admin port");
         }
     }
 

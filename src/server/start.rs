@@ -2,7 +2,7 @@
 //! Nothing but `Server` may depend on this module.
 
 use super::admin::command_runner::{CommandRunner, TRACE_MASK};
-use super::admin::http::{AdminServer, Running, inform_watchdog};
+use super::admin::http::{AdminServer, LocalAdmin, Running, inform_watchdog};
 use super::admin::monitor::Monitor;
 use super::admin::{memory_watch, scrape};
 use super::clients::{self, Ports};
@@ -52,6 +52,7 @@ pub(super) struct Started {
     pub admin_address: Option<SocketAddr>,
     pub metrics_address: Option<SocketAddr>,
     pub live: Arc<Live>,
+    pub local_admin: Weak<LocalAdmin>,
     pub rescue: Weak<Rescue>,
     #[cfg(test)]
     pub runner: Weak<CommandRunner>,
@@ -89,7 +90,8 @@ pub(super) fn start(config: &Config, clock: Clock, resources: &mut Resources) ->
     let port = config.client_port.map_or(-1, |_| i32::from(address.port()));
     let runner = Arc::new(CommandRunner::new(config, port, storage.dirs().clone(), monitor.clone(), trace_mask));
     let budget = clients::budgets::start(config, storage.dirs(), driver.clone())?;
-    let settings = clients::reactor_settings(config, storage.field_max(), (policy, logins), budget.clone(), &driver);
+    let security = (policy.clone(), logins);
+    let settings = clients::reactor_settings(config, storage.field_max(), security, budget.clone(), &driver);
 
     let (client_ports, moves) = net::port_moves::PortMoves::new(config);
     let timer = driver.start(snapshotter.clone(), disk_metrics.clone(), client_ports)?;
@@ -104,26 +106,24 @@ pub(super) fn start(config: &Config, clock: Clock, resources: &mut Resources) ->
     super::pause_monitor::start(config, disk_metrics.clone())?;
     memory_watch::start(driver.budget.clone())?;
     inform_watchdog(driver.clone())?;
-    disk_threads::scrubber::start(driver.clone(), log, snapshotter.clone(), disk_metrics.clone())?;
-    if let Some(admin) = &admin {
-        let (owners, digest, ensemble) = (storage.owner_rules(), config.digest_enabled, config.is_quorum());
-        let driver = driver.clone();
-        let runner = runner.clone();
-        admin.set_running(Running { runner, driver, snapshotter, monitor, disk_metrics, owners, digest, ensemble });
-    }
+    disk_threads::scrubber::start(driver.clone(), log, snapshotter.clone(), disk_metrics)?;
+
+    let running = Running::new(config, runner, snapshotter, monitor);
+    admin.iter().for_each(|admin| admin.set_running(running.clone()));
+    let local_admin = resources.local_admin.insert(Arc::new(LocalAdmin::new(config, policy, running.clone())));
 
     resources.group.take_failure()?;
     log_ready(config, address, secure_address, zxid, started);
 
-    let admin_address = admin.as_ref().map(AdminServer::address);
     Ok(Started {
         address,
-        admin_address,
+        admin_address: admin.as_ref().map(AdminServer::address),
         metrics_address,
         live: driver.live.clone(),
+        local_admin: Arc::downgrade(local_admin),
         rescue: Arc::downgrade(&rescue),
         #[cfg(test)]
-        runner: Arc::downgrade(&runner),
+        runner: Arc::downgrade(&running.runner),
     })
 }
 

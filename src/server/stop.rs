@@ -5,6 +5,7 @@
 //! 2. The server's [`Group`] is cancelled. A process may exit from here on.
 //! 3. The supervisor waits for all threads, which own the ports and files, and unlocks the directories: [`Resources`].
 
+use super::admin::http::LocalAdmin;
 use super::disk_threads::audit_log::AuditLog;
 use super::disk_threads::log_thread::Log;
 use super::disk_threads::lost_files::Rescue;
@@ -58,6 +59,7 @@ pub(super) struct Resources {
     pub group: Arc<Group>,
     pub audit: Option<Arc<AuditLog>>,
     pub driver: Option<Arc<Driver>>,
+    pub local_admin: Option<Arc<LocalAdmin>>,
     pub lock: SharedLock,
 }
 
@@ -86,6 +88,7 @@ impl Resources {
 impl Drop for Resources {
     fn drop(&mut self) {
         self.group.cancel(None);
+        self.local_admin = None;
         if let Some(driver) = self.driver.take() {
             driver.halt();
             driver.close_network();

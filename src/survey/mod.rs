@@ -23,7 +23,7 @@ pub(crate) use observer::ObserverProgress;
 pub(crate) use peers::{Peer, PeerView};
 pub(crate) use probe::{NOT_SERVING, Prober, RESPONSE_TIMEOUT, fields};
 pub(crate) use report::{
-    AdminEndpoint, BRIEF_FIELD, DiskSpace, REPORT_REQUEST, Report, Resources, Role, TRIAL_REQUEST,
+    AdminEndpoint, BRIEF_FIELD, DiskSpace, LocalEndpoint, REPORT_REQUEST, Report, Resources, Role, TRIAL_REQUEST,
 };
 pub(crate) use sessions::{Session, SessionListing, session_id};
 pub(crate) use status::{Health, MemberStatus, Status, failures_tolerated};

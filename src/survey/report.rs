@@ -46,6 +46,7 @@ pub(crate) struct Report {
     /// The quorum port and the election port of this server.
     pub peer_ports: Option<(u16, u16)>,
     pub admin: Option<AdminEndpoint>,
+    pub local: Option<LocalEndpoint>,
     pub findings: Findings,
     pub peers: Option<PeerView>,
     /// The server was started with its secure client port in its server line.
@@ -169,4 +170,12 @@ pub(crate) struct AdminEndpoint {
     pub command_url: String,
     pub accepts_http: bool,
     pub accepts_https: bool,
+}
+
+/// Identifies a server's local admin socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LocalEndpoint {
+    pub pid: u32,
+    /// A random number, because a server on another host can have the same process id.
+    pub instance: u32,
 }

@@ -44,7 +44,7 @@ class Sessions(Scenario):
         for members in ((1, 2, 3), (3, 1, 2)):
             await self.free_lock(self.session(*members), await self.connect(3), f"/lock{members[0]}")
 
-        self.assertRegex(self.members[1].log.read_text(), "running an admin command.*expire_session.*caller=.*127.0.0.1")
+        self.assertRegex(self.members[3].log.read_text(), "running an admin command.*expire_session.*caller=.*127.0.0.1")
         await self.ask("session", "expire", "0x1234", code=1)
 
     async def test_beside_a_java_leader(self) -> None:

@@ -26,7 +26,8 @@ CREDENTIALS = {"Authorization": "digest user:password"}
 ROUTES = ["/", "/commands", "/livez", "/readyz", "/metrics", "/api/overview", "/api/connections", "/api/watches", "/api/top",
           "/api/ensemble", "/api/latency", "/api/subtrees", "/commands/log_level",
           "/api/node?path=/node", "/commands/sessions?all=true", "/commands/session_owner", "/commands/reload",
-          "/commands/disconnect_sessions", "/commands/expire_session", "/commands/block_client", "/commands/unblock_client"]
+          "/commands/disconnect_sessions", "/commands/expire_session", "/commands/block_client", "/commands/unblock_client",
+          "/commands/member_report"]
 ALIASES = ["conf", "config", "crst", "cons", "env", "envi", "gtmk", "icfg", "isro", "lsnp", "lead", "mntr", "orst", "obsr",
            "rest", "srvr", "stmk", "snap", "srst", "stat", "sysp", "wchs", "wchc", "wchp", "otop", "wcnt"]
 WORDS = ["conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "isro", "mntr", "otop", "ruok", "srst", "srvr", "stat",

@@ -14,6 +14,8 @@ use crate::wire::printable;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long the members may take to follow the new leader.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Ends the message if a server has not authorized the caller.
+const AUTH_HINT: &str = "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on / (not SASL)";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MoveLeader {
@@ -42,7 +44,7 @@ pub(crate) struct LogLevel {
 }
 
 pub(super) fn move_leader(args: &MoveLeader, target: &mut Target) -> Result<Outcome, Failure> {
-    let status = target.status()?;
+    let status = target.admin_status(&[])?;
     // Without an id, this still rejects a standalone server.
     status.member(args.id.or(status.members.first().map(|first| first.id)).unwrap_or(0)).map_err(invalid)?;
     let leader = status.leader.filter(|_| status.failures_tolerated.is_some());
@@ -68,7 +70,7 @@ pub(super) fn move_leader(args: &MoveLeader, target: &mut Target) -> Result<Outc
         now.leader == Some(after) && status.members.iter().all(|one| !one.healthy || now.is_healthy(one.id))
     };
     let mut waiter = Waiter::new(SETTLE_TIMEOUT);
-    while !target.status().is_ok_and(is_settled) && waiter.pause("the members sync with the new leader") {}
+    while !target.admin_status(&[]).is_ok_and(is_settled) && waiter.pause("the members sync with the new leader") {}
     Ok(outcome(format!("server.{after} is the leader now, instead of server.{before}"), after))
 }
 
@@ -76,7 +78,7 @@ pub(super) fn log_level(args: &LogLevel, target: &mut Target) -> Result<Outcome,
     let urls: Vec<_> = match &args.admin {
         Some(admin) => vec![AdminUrl::parse(admin)],
         None if args.all => {
-            let status = target.status()?;
+            let status = target.admin_status(&[])?;
             let urls = status.members.iter().map(|member| member_url(&status, member.id, target));
             let advice = |why| {
                 refused(format!("{why}; nothing was changed. Name the other members with --server, without --all"))
@@ -114,7 +116,7 @@ pub(super) fn encoded(value: &str) -> String {
 pub(super) fn named_urls(target: &Target) -> Result<Vec<AdminUrl>, Failure> {
     let url = |server: &String| {
         let seed = target.prober.pin(server).map_err(|error| invalid(format!("{server}: {error}")))?;
-        AdminUrl::of(&seed.address, &seed.report, target.prober.tls.is_some()).map_err(refused)
+        target.admin_url(&seed.address, &seed.report).map_err(refused)
     };
     target.connector.servers.iter().map(url).collect()
 }
@@ -126,7 +128,7 @@ pub(super) fn control_url(member: &MemberStatus, target: &Target) -> Result<Admi
         Some((_, report)) if report.implementation == "zookeeper" => {
             Err("it is Apache ZooKeeper, or has statusReport.enabled=false".into())
         }
-        Some((address, report)) => AdminUrl::of(address, report, target.prober.tls.is_some()),
+        Some((address, report)) => target.admin_url(address, report),
     }
 }
 
@@ -136,7 +138,11 @@ fn member_url(status: &Status, id: i64, target: &Target) -> Result<AdminUrl, Str
     let (address, report) = known.ok_or_else(|| {
         format!("server.{id} does not respond on its client port; name its admin server with --admin")
     })?;
-    AdminUrl::of(address, report, target.prober.tls.is_some())
+    target.admin_url(address, report)
+}
+
+pub(super) fn is_unauthorized(failure: &Failure) -> bool {
+    failure.text.ends_with(AUTH_HINT)
 }
 
 /// Runs an admin command, and returns its fields.
@@ -147,14 +153,22 @@ pub(super) fn send(target: &Target, url: &AdminUrl, method: &str, command: &str)
     let tls = url.is_https.then(|| target.connector.dialler()).transpose().map_err(invalid)?;
     let request =
         Request { method, command, authorization: Some(&authorization), tls: tls.as_ref(), timeout: COMMAND_TIMEOUT };
-    let response = url.send(&request).map_err(|error| invalid(format!("admin server {}: {error}", url.server)))?;
+    let unreachable = |error: &dyn std::fmt::Display| match url.pid {
+        Some(pid) => invalid(format!(
+            "no response from process {pid}: {error}. It must be a server of this version that has started, and this user must be root or its user"
+        )),
+        None => invalid(format!("admin server {}: {error}", url.server)),
+    };
+    let response = url.send(&request).map_err(|error| unreachable(&error))?;
+
     let fields: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     let hint = match response.status {
         200 if fields.is_object() && fields["error"].is_null() => return Ok(fields),
         200 if fields["error"].as_str().is_some_and(|why| why.starts_with("Unknown command")) => {
             "; it needs a later version of Oxkeeper"
         }
-        401 | 403 => "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on / (not SASL)",
+        0 if url.pid.is_some() => return Err(unreachable(&"it has closed the connection")),
+        401 | 403 => AUTH_HINT,
         _ => "",
     };
     let why = fields["error"].as_str();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::admin::{control_url, send};
+use super::admin::{control_url, is_unauthorized, send};
 use super::{Failure, Target, invalid, refused};
 use crate::commands::http::AdminUrl;
 use crate::survey::{Session, SessionListing, Status};
@@ -17,6 +17,9 @@ pub(super) struct AdminArgs {
     /// has the id 0
     #[arg(long, value_name = "ID=[https://]HOST:PORT", value_parser = member_and_url)]
     admin: Vec<(i64, AdminUrl)>,
+    /// Start from this server process on this host, as root or as its user. It needs no admin port and no password
+    #[arg(long, conflicts_with = "server")]
+    pid: Option<u32>,
 }
 
 fn member_and_url(text: &str) -> Result<(i64, AdminUrl), String> {
@@ -25,7 +28,7 @@ fn member_and_url(text: &str) -> Result<(i64, AdminUrl), String> {
 }
 
 pub(super) struct Census<'a> {
-    target: &'a Target,
+    pub target: &'a Target,
     pub status: Status,
     /// The members that have answered every request.
     pub urls: BTreeMap<i64, AdminUrl>,
@@ -39,14 +42,21 @@ pub(super) struct Census<'a> {
 impl<'a> Census<'a> {
     /// Finds the members. It has no sessions yet.
     pub fn new(target: &'a Target, args: &AdminArgs) -> Result<Self, Failure> {
-        let status = target.status()?;
+        let mut urls = BTreeMap::from_iter(args.admin.clone());
+        let status = match args.pid.map(AdminUrl::of_process) {
+            Some(url) => {
+                let seed = target.seed_at(&url)?;
+                urls.insert(seed.report.id.unwrap_or(0), url.clone());
+                target.status_from(seed, &url)?
+            }
+            None => target.admin_status(&args.admin)?,
+        };
         if let Some((id, _)) = args.admin.iter().find(|(id, _)| status.members.iter().all(|member| member.id != *id)) {
             return Err(invalid(format!("--admin: server.{id} is not a member")));
         }
 
-        let mut urls = BTreeMap::from_iter(args.admin.clone());
         let mut left_out = BTreeMap::new();
-        for member in status.members.iter().filter(|member| args.admin.iter().all(|(id, _)| *id != member.id)) {
+        for member in Vec::from_iter(status.members.iter().filter(|member| !urls.contains_key(&member.id))) {
             match control_url(member, target) {
                 Ok(url) => _ = urls.insert(member.id, url),
                 Err(why) => _ = left_out.insert(member.id, why.replace("--admin ", &format!("--admin {}=", member.id))),
@@ -62,9 +72,13 @@ impl<'a> Census<'a> {
 
     /// Runs a command on all members, and leaves out those on which it fails. Fails if none remains.
     pub fn send_to_all(&mut self, method: &str, command: &str) -> Result<Vec<Value>, Failure> {
+        self.on_all(|census, member| census.send(member, method, command))
+    }
+
+    fn on_all(&mut self, send: impl Fn(&Self, i64) -> Result<Value, Failure>) -> Result<Vec<Value>, Failure> {
         let mut responses = Vec::new();
         for member in Vec::from_iter(self.urls.keys().copied()) {
-            match self.send(member, method, command) {
+            match send(self, member) {
                 Ok(fields) => responses.push(fields),
                 Err(failure) => {
                     self.urls.remove(&member);
@@ -78,6 +92,28 @@ impl<'a> Census<'a> {
     /// Adds the sessions that the admin command `sessions` lists with this query.
     pub fn count(&mut self, query: &str) -> Result<(), Failure> {
         let responses = self.send_to_all("GET", &format!("sessions{query}"))?;
+        self.add(responses)
+    }
+
+    /// Finds a session to act on. An ACL may hide its paths from a caller who may delete them.
+    pub fn locate(&mut self, id: &str) -> Result<Session, Failure> {
+        let responses =
+            self.on_all(|census, member| match census.send(member, "GET", &format!("sessions?id={id}")) {
+                Err(failure) if is_unauthorized(&failure) => census.send(member, "GET", "sessions?all=true"),
+                result => result,
+            })?;
+
+        self.sessions.clear();
+        self.add(responses)?;
+        self.sessions.get(id).cloned().ok_or_else(|| self.refusal(format!("there is no session {id}")))
+    }
+
+    /// A refusal that the members which are left out may explain.
+    pub fn refusal(&self, why: String) -> Failure {
+        refused([vec![why], self.notes()].concat().join("; "))
+    }
+
+    fn add(&mut self, responses: Vec<Value>) -> Result<(), Failure> {
         for (member, fields) in self.urls.keys().zip(responses) {
             let listing: SessionListing = serde_json::from_value(fields).map_err(|error| invalid(error.to_string()))?;
             for client in listing.blocked {

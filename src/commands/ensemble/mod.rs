@@ -1,12 +1,14 @@
 //! The commands that operate a running ensemble: `status`, `move-leader`, `member`, `log-level`, `reload`, `session`
-//! and `rebalance`. They act as a client does, on the client port and the admin port.
+//! and `rebalance`. They act as a client does, on the client port and the admin port, or on the local socket.
 //! Must not depend on the server's modules.
 
 mod admin;
 mod census;
+mod expire;
 mod member;
 mod plan;
 mod prepare;
+mod reach;
 mod rebalance;
 mod reload;
 mod session;

@@ -50,7 +50,7 @@ fn by_admin_port(args: &Args, target: &Target) -> Result<Outcome, Failure> {
     let reload = |url: &AdminUrl| send(target, url, "POST", if args.force { "reload?force=true" } else { "reload" });
 
     if args.all {
-        let members = target.status()?.members;
+        let members = target.admin_status(&[])?.members;
         let of_member = |member| reload(&control_url(member, target).map_err(refused)?);
         return outcome(members.iter().map(|member| (format!("server.{}", member.id), of_member(member))).collect());
     }

@@ -1,11 +1,13 @@
 //! `oxkeeper session`: finds sessions across the ensemble, and acts on one session or client.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::admin::encoded;
+use super::admin::{encoded, is_unauthorized};
 use super::census::{AdminArgs, Census};
+use super::expire::expire;
 use super::{Common, Failure, Outcome, Output, refused, table};
 use crate::policy::guard::ClientPattern;
 use crate::survey::{Session, session_id};
@@ -93,7 +95,9 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
         Some(Command::List(options)) => options.run(out, list),
         Some(Command::Show { session, options }) => options.run(out, |census| show(census, session)),
         Some(Command::Disconnect { id, options }) => options.run(out, |census| disconnect(census, id)),
-        Some(Command::Expire { id, force, options }) => options.run(out, |census| expire(census, id, *force)),
+        Some(Command::Expire { id, force, options }) => {
+            options.run(out, |census| expire(census, &options.admins, id, *force))
+        }
         Some(Command::Block(Block { client, options })) => options.run(out, |census| block(census, client)),
         Some(Command::Unblock(Block { client, options })) => options.run(out, |census| unblock(census, client)),
     }
@@ -209,11 +213,8 @@ fn show(census: &mut Census<'_>, id_or_path: &str) -> Result<Outcome, Failure> {
 }
 
 fn disconnect(census: &mut Census<'_>, id: &str) -> Result<Outcome, Failure> {
-    let Some(member) = find(census, id)?.member else {
-        return Err(refused(
-            [vec![format!("session {id} has no known connection")], census.notes()].concat().join("; "),
-        ));
-    };
+    let session = census.locate(id)?;
+    let member = session.member.ok_or_else(|| census.refusal(format!("session {id} has no known connection")))?;
 
     census.send(member, "POST", &format!("disconnect_sessions?id={id}"))?;
     Ok(Outcome {
@@ -223,46 +224,33 @@ fn disconnect(census: &mut Census<'_>, id: &str) -> Result<Outcome, Failure> {
     })
 }
 
-/// A client holds its locks for as long as it has a connection. So the other members refuse the session first, and its
-/// own member then closes the connection before it ends the session.
-fn expire(census: &mut Census<'_>, id: &str, is_forced: bool) -> Result<Outcome, Failure> {
-    let session = find(census, id)?;
-    if census.status.failures_tolerated.is_none() {
-        return Err(refused(format!("there is no quorum: {}", census.status.summary)));
-    }
-
-    // A reported connection may be stale, and the client can resume its session on any member that serves.
-    let may_serve_elsewhere =
-        census.status.members.iter().any(|member| census.left_out.contains_key(&member.id) && member.state != "down");
-    if may_serve_elsewhere && !is_forced {
-        return Err(refused(format!(
-            "{}. If the client connects there, a rival could get its lock before it notices. Stop the client, or \
-             use --force; nothing was changed",
-            census.notes().join("; ")
-        )));
-    }
-
-    let members = census.best_first();
-    let last = session.member.filter(|id| census.status.is_healthy(*id) || !session.can_move).unwrap_or(members[0]);
-    for member in members.into_iter().filter(|member| *member != last) {
-        census.send(member, "POST", &format!("disconnect_sessions?purpose=expire&id={id}"))?;
-    }
-    census.send(last, "POST", &format!("expire_session?id={id}"))?;
-
-    let text = format!("expired session {id}; ephemeral znodes deleted: {}", session.ephemerals);
-    Ok(Outcome { code: 0, text, json: json!({"expired": id, "ephemerals": session.ephemerals}) })
-}
-
 fn block(census: &mut Census<'_>, client: &ClientPattern) -> Result<Outcome, Failure> {
     census.count("")?;
     let is_match = |session: &&Session| {
         let address = session.address.as_ref().and_then(|address| address.parse::<std::net::SocketAddr>().ok());
         address.is_some_and(|address| client.matches(address.ip(), &session.identities))
     };
-    let connections = census.sessions.values().filter(is_match).count();
+    let members = Vec::from_iter(census.sessions.values().filter(is_match).filter_map(|session| session.member));
+    let connections = members.len();
 
+    // Only a member with a matching connection can find that an ACL forbids the block, so those are asked first.
     let client = client.to_string();
-    census.send_to_all("POST", &format!("block_client?client={}", encoded(&client)))?;
+    let command = format!("block_client?client={}", encoded(&client));
+    let mut done = String::new();
+    for member in BTreeSet::from_iter(members) {
+        match census.send(member, "POST", &command) {
+            Err(failure) if is_unauthorized(&failure) => return Err(refused(failure.text + &done)),
+            Err(failure) => _ = census.left_out.insert(member, failure.text),
+            Ok(_) => done += &format!("; it stays blocked on server.{member}"),
+        }
+        census.urls.remove(&member);
+    }
+    if let Err(failure) = census.send_to_all("POST", &command)
+        && done.is_empty()
+    {
+        return Err(failure);
+    }
+
     Ok(Outcome {
         code: (!census.left_out.is_empty()).into(),
         text: format!(
@@ -276,7 +264,7 @@ fn unblock(census: &mut Census<'_>, client: &ClientPattern) -> Result<Outcome, F
     let client = client.to_string();
     census.count("")?;
     if !census.blocked.contains_key(&client) {
-        return Err(refused(format!("{client} is not blocked; oxkeeper session lists the blocks")));
+        return Err(census.refusal(format!("{client} is not blocked; oxkeeper session lists the blocks")));
     }
 
     let responses = census.send_to_all("POST", &format!("unblock_client?client={}", encoded(&client)))?;

@@ -284,7 +284,8 @@ fn remote_admin_port(config: &Config) -> Option<String> {
 
 fn open_admin_port(config: &Config, has_open_root: bool) -> Option<Finding> {
     let has_plain_port = config.client_port.is_some() && !config.client_port_address.is_some_and(|ip| ip.is_loopback());
-    let needs_login = !config.enforced_auth_schemes().is_empty()
+    let needs_login = config.admin_require_administrator()
+        || !config.enforced_auth_schemes().is_empty()
         || config.requires_client_certificate() && !has_plain_port
         || config.admin_force_https && config.admin_need_client_auth;
     let admin = remote_admin_port(config).filter(|_| !needs_login && (has_open_root || config.skip_acl))?;
@@ -293,14 +294,32 @@ fn open_admin_port(config: &Config, has_open_root: bool) -> Option<Finding> {
         "{admin} takes snapshot, restore, move_leader, log_level, reload and the session commands from any caller while {cause}"
     );
     Some(
-        Finding::new(Level::Warning, text).remedy("To restrict them, set an ACL on / or admin.serverAddress=127.0.0.1"),
+        Finding::new(Level::Warning, text).remedy(
+            "To restrict them, set an ACL on /, admin.requireAdministrator=true or admin.serverAddress=127.0.0.1",
+        ),
     )
 }
 
 fn exposures(config: &Config) -> Vec<Finding> {
     let admin = remote_admin_port(config);
     let (is_open, admin) = (admin.is_some(), admin.unwrap_or_default());
+    let has_super_user = config.super_digest.is_some()
+        || config.x509_super_user.is_some()
+        || config.sasl_super_password.is_some()
+        || !config.more.super_users.is_empty();
     let cases = [
+        (
+            config.admin_enable_server && has_super_user && !config.admin_require_administrator(),
+            "there is a super user, but admin.requireAdministrator is off".into(),
+            "To restrict the admin port's privileged commands, set admin.requireAdministrator=true. The super user logs in \
+             there only by superDigest",
+        ),
+        (
+            !config.admin_enable_server || !is_open && config.is_quorum(),
+            "other hosts cannot reach the admin port, so session, rebalance, reload, move-leader and log-level reach this \
+             server only from its own host".into(),
+            "Run them there as root or as the server's user. A change of admin.enableServer or admin.serverAddress needs a restart",
+        ),
         (
             is_open && config.admin_page_enabled,
             format!("{admin} serves a web page with the znodes that a visitor may read; Apache ZooKeeper has none"),
@@ -418,12 +437,29 @@ mod tests {
             ("clientPort=1", false, false),
             ("clientPort=1\nskipACL=yes", false, true),
             ("clientPort=1\nadmin.serverAddress=::1", true, false),
+            ("clientPort=1\nadmin.requireAdministrator=true", true, false),
             ("secureClientPort=1", true, false),
             ("secureClientPort=1\nssl.clientAuth=want", true, true),
         ] {
             let text = format!("dataDir=/nowhere\n{lines}");
             let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
             assert_eq!(open_admin_port(&config, has_open_root).is_some(), is_open, "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_super_user_and_a_disabled_admin_port_get_advice() {
+        for (lines, expected) in [
+            ("", [false, false]),
+            ("DigestAuthenticationProvider.superDigest=a:b", [true, false]),
+            ("superUser=a", [true, false]),
+            ("superUser=a\nadmin.requireAdministrator=true", [false, false]),
+            ("superUser=a\nadmin.enableServer=false", [false, true]),
+        ] {
+            let text = format!("dataDir=/nowhere\nclientPort=1\n{lines}");
+            let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
+            let advises = |key| exposures(&config).iter().any(|finding| finding.remedy.contains(key));
+            assert_eq!(["requireAdministrator", "enableServer"].map(advises), expected, "{lines}");
         }
     }
 

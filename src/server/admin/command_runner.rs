@@ -2,6 +2,7 @@
 //! it. Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
 
 pub(in crate::server) mod listing;
+mod rights;
 mod sessions;
 mod status;
 mod viewer;
@@ -9,6 +10,7 @@ mod watches;
 mod worker;
 
 pub(in crate::server) use listing::ListingBudget;
+pub(in crate::server) use rights::Rights;
 pub(in crate::server) use sessions::{Purpose, Selection};
 pub(in crate::server) use viewer::Viewer;
 pub(in crate::server) use worker::{Output, Worker};
@@ -23,7 +25,7 @@ use crate::reactor::{Reactor, ReactorStats};
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::driver::Driver;
 use crate::server::peers::Link;
-use crate::survey::{AdminEndpoint, REPORT_REQUEST, TRIAL_REQUEST};
+use crate::survey::{AdminEndpoint, LocalEndpoint, REPORT_REQUEST, TRIAL_REQUEST};
 use crate::telemetry::admin::top::{TALKERS_SHOWN, Talk};
 use crate::telemetry::admin::view::Extent;
 use crate::telemetry::admin::view::{
@@ -75,6 +77,8 @@ pub struct CommandRunner {
     has_secure_line: bool,
     /// Set if there is an admin server.
     pub(in crate::server) admin: OnceLock<AdminEndpoint>,
+    /// Set if this server has the local socket of its process.
+    pub(in crate::server) local: OnceLock<LocalEndpoint>,
 }
 
 /// The statistics and connections of one reactor, or the sum over several.
@@ -118,6 +122,7 @@ impl CommandRunner {
             reports_findings: config.status_report_enabled(),
             has_secure_line: config.own_line().is_some_and(|own| own.secure_client().is_some()),
             admin: OnceLock::new(),
+            local: OnceLock::new(),
             client_address: (port >= 0 && !config.reconfig_enabled).then(|| {
                 let address = config.client_port_address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
                 SocketAddr::new(address, port as u16).to_string()

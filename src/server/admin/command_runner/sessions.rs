@@ -3,7 +3,7 @@
 use super::CommandRunner;
 use super::listing::in_steps;
 use crate::policy::guard::ClientPattern;
-use crate::reactor::{Bar, CloseReason, Connection, Delivery, Reactor, Submission, Wanted};
+use crate::reactor::{Bar, CloseReason, Connection, Delivery, Reactor, Spared, Submission, Wanted};
 use crate::server::driver::Driver;
 use crate::state::engine::{ConnectionKey, Standing};
 use crate::state::tree::{Node, Owner, Tree};
@@ -16,6 +16,10 @@ use std::time::Duration;
 /// The most paths, and bytes of paths, in one list of a session.
 const PATHS_MAX: usize = 1_000;
 const PATH_BYTES_MAX: usize = 1 << 20;
+/// The most addresses and identities that can be blocked by command. Each handshake is compared with all.
+const BLOCKS_MAX: usize = 1_000;
+/// The most sessions that all blocks together spare.
+const SPARED_MAX: usize = 2_000_000;
 /// The digits that end the name of a sequential znode.
 const SEQUENCE_DIGITS: usize = 10;
 /// How long a socket may take to close, and a closeSession to commit.
@@ -160,13 +164,32 @@ impl CommandRunner {
         lists.await.pop().unwrap_or_default()
     }
 
+    /// Whether the pattern matches a connection of one of these sessions.
+    pub(in crate::server) async fn matches_any(&self, pattern: ClientPattern, sessions: Spared) -> bool {
+        let matches = move |reactor: &mut Reactor, _: &Driver| {
+            reactor.connections().any(|(_, connection)| {
+                connection.session().is_some_and(|id| sessions.contains(&id))
+                    && pattern.matches(connection.remote().ip(), &connection.public_names(&reactor.settings().policy))
+            })
+        };
+        self.query_reactors(matches).await.contains(&true)
+    }
+
     /// Until the server restarts.
-    pub(in crate::server) async fn set_blocked(&self, pattern: ClientPattern, is_blocked: bool) {
-        self.query_reactors(move |reactor, _| match is_blocked {
-            true => reactor.exclusions.block(pattern.clone()),
-            false => reactor.exclusions.unblock(&pattern),
-        })
-        .await;
+    pub(in crate::server) async fn block(&self, pattern: ClientPattern, spared: Spared) -> Result<(), String> {
+        let counts =
+            self.query_reactors(|reactor, _| (reactor.exclusions.blocked().count(), reactor.exclusions.spared_count()));
+        let (blocks, spared_count) = counts.await.pop().unwrap_or_default();
+        if blocks >= BLOCKS_MAX || spared_count + spared.len() > SPARED_MAX {
+            return Err(format!("{blocks} clients are blocked already; block a network instead"));
+        }
+
+        self.query_reactors(move |reactor, _| reactor.exclusions.block(pattern.clone(), spared.clone())).await;
+        Ok(())
+    }
+
+    pub(in crate::server) async fn unblock(&self, pattern: ClientPattern) {
+        self.query_reactors(move |reactor, _| reactor.exclusions.unblock(&pattern)).await;
     }
 
     /// Returns the number of connections that it closes. For an expiry, it returns when their sockets are closed.

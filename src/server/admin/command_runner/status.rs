@@ -34,6 +34,13 @@ impl CommandRunner {
         format!("{}:{port}", own.map_or("localhost".into(), |own| own.host.to_string()))
     }
 
+    /// The fields of the command `member_report`.
+    pub(in crate::server) fn member_report(&self) -> serde_json::Value {
+        let report = self.status_report(0);
+        let secure_port = u16::try_from(self.settings().secure_client_port).ok();
+        serde_json::json!({"address": self.own_address(&report), "secure_port": secure_port, "report": report})
+    }
+
     /// `own_connections` is the number of client connections that belong to the caller. They are not counted.
     pub(in crate::server) fn status_report(&self, own_connections: usize) -> Report {
         let driver = &self.driver;
@@ -112,6 +119,7 @@ impl CommandRunner {
             peer_ports: listed.map(|address| (address.quorum_port, address.election_port)).or(at_start),
             has_secure_line: self.has_secure_line,
             admin: self.admin.get().cloned(),
+            local: self.local.get().copied(),
             findings: HealthView::of(driver).findings,
             peers: driver.contacts().map(peer_view),
             budgets_reached: driver.budget.shortages().map(|shortage| shortage.key().into()).collect(),

@@ -13,6 +13,8 @@ use std::sync::Arc;
 const HIDDEN: &str = "(hidden)";
 /// A longer user name is cut in the log.
 const NAME_CHARS_MAX: usize = 200;
+/// No provider has this scheme, so no client can authenticate with it.
+const LOCAL_SCHEME: &str = "uid";
 
 /// The caller of an admin command.
 pub(in crate::server) struct Viewer {
@@ -24,9 +26,17 @@ pub(in crate::server) struct Viewer {
 }
 
 impl Viewer {
+    /// Names a caller of the local socket in the log.
+    pub fn local_identity(user: u32) -> Id {
+        Id { scheme: LOCAL_SCHEME.into(), id: user.to_string().into() }
+    }
+
     /// The caller's address and user names, without secrets.
     pub fn name(&self) -> String {
-        let names = self.identities.iter().map(|id| self.policy.public_name(id));
+        let names = self.identities.iter().map(|id| match id.scheme == LOCAL_SCHEME {
+            true => format!("{LOCAL_SCHEME}:{}", id.id),
+            false => self.policy.public_name(id),
+        });
         let names = names.map(|name| String::from_iter(name.trim_end_matches(':').chars().take(NAME_CHARS_MAX)));
         Vec::from_iter(names).join(",")
     }

@@ -3,10 +3,15 @@
 
 use super::super::command_runner::Viewer;
 use super::Peer;
+use super::local::LocalUser;
 use super::routes::{HOST_REJECTED, may_be_dns_rebinding};
 use super::{Running, Shared};
+use crate::config::Ensemble;
+use crate::member::Member;
+use crate::os::resolver;
 use crate::security::auth::{self, AuthOutcome, Policy};
 use crate::state::tree::AclList;
+use crate::telemetry::admin::commands::named;
 use crate::wire::proto::acl::{self, Acl, Id};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
@@ -15,11 +20,19 @@ use std::sync::Arc;
 
 const NOT_NAMED: &str = "Not authorized: clients of this server must authenticate, so the command needs the super user \
                          (DigestAuthenticationProvider.superDigest), or a digest or ip identity that the ACL of / names";
+const ADMINISTRATORS_ONLY: &str = "Not authorized: admin.requireAdministrator is on, so the command needs the super user \
+                                   (DigestAuthenticationProvider.superDigest), or a digest or ip identity that the ACL of / names";
+const ON_TRIAL: &str = "Not authorized: this server observes Apache ZooKeeper, which lacks this command, so it needs an \
+                        administrator or a caller on a member's host";
 
 /// The caller, with the identities of its address and of its `Authorization` header. Invalid credentials add no
 /// identity.
 pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
     let mut policy = shared.policy();
+    if let Some(LocalUser(user)) = request.extensions().get() {
+        return Viewer { policy, identities: vec![Viewer::local_identity(*user)], may_connect: true };
+    }
+
     let running = shared.running.get();
     let mut identities = authenticate(shared, request).unwrap_or_default();
     identities.extend(peer(shared, request).map(auth::ip_identity).filter(|own| !identities.contains(own)));
@@ -39,12 +52,21 @@ pub(super) fn authorize(
     command: &str,
     request: &Request,
 ) -> Result<(), (StatusCode, &'static str)> {
-    permission(shared, running, request).inspect_err(|(_, why)| {
+    let trial = |()| {
+        let is_refused = named(command).is_none()
+            && !is_operator(shared, running, request)
+            && running.driver.member(Member::observes_stock_member);
+        if is_refused { Err((StatusCode::FORBIDDEN, ON_TRIAL)) } else { Ok(()) }
+    };
+    permission(shared, running, request).and_then(trial).inspect_err(|(_, why)| {
         tracing::warn!(command, caller = viewer(shared, request).name(), why, "rejected an admin command");
     })
 }
 
 fn permission(shared: &Shared, running: &Running, request: &Request) -> Result<(), (StatusCode, &'static str)> {
+    if is_local_user(request) {
+        return Ok(());
+    }
     if may_be_dns_rebinding(request) {
         return Err((StatusCode::FORBIDDEN, HOST_REJECTED));
     }
@@ -53,14 +75,62 @@ fn permission(shared: &Shared, running: &Running, request: &Request) -> Result<(
     }
     let policy = &shared.settings.policy;
     let identities = authenticate(shared, request).ok_or((StatusCode::UNAUTHORIZED, "Not authenticated"))?;
-    let root: Option<AclList> = running.driver.tree.read(|tree| tree.acl(tree.get("/")?.acl()).cloned());
+    let root = root_acl(running);
     if !policy.permits_each(root.as_deref(), acl::ALL, &identities) {
         return Err((StatusCode::FORBIDDEN, "Not authorized"));
     }
-    if needs_login(shared, running, request) && !is_named(policy, root.as_deref().unwrap_or_default(), &identities) {
-        return Err((StatusCode::FORBIDDEN, NOT_NAMED));
+
+    if is_named(policy, root.as_deref().unwrap_or_default(), &identities) {
+        Ok(())
+    } else if needs_login(shared, running, request) {
+        Err((StatusCode::FORBIDDEN, NOT_NAMED))
+    } else if shared.config().admin_require_administrator() {
+        Err((StatusCode::FORBIDDEN, ADMINISTRATORS_ONLY))
+    } else {
+        Ok(())
     }
-    Ok(())
+}
+
+fn root_acl(running: &Running) -> Option<AclList> {
+    running.driver.tree.read(|tree| tree.acl(tree.get("/")?.acl()).cloned())
+}
+
+pub(super) fn is_local_user(request: &Request) -> bool {
+    request.extensions().get::<LocalUser>().is_some()
+}
+
+/// Whether an authorized caller may act on sessions whatever the ACLs of their znodes: it is an administrator, or on a
+/// member's host.
+pub(super) fn is_operator(shared: &Shared, running: &Running, request: &Request) -> bool {
+    let Viewer { policy, identities, .. } = viewer(shared, request);
+    let is_member = |address| running.driver.ensemble().is_some_and(|it| member_addresses(&it).contains(&address));
+
+    is_local_user(request)
+        || is_named(&policy, root_acl(running).as_deref().unwrap_or_default(), &identities)
+        || is_on_member_host(request, is_member)
+}
+
+/// Any caller can send X-Forwarded-For, so that header can only take this right away.
+fn is_on_member_host(request: &Request, is_member: impl Fn(IpAddr) -> bool) -> bool {
+    let Some(&Peer { address, local_address }) = request.extensions().get() else { return false };
+    // The sidecar of a service mesh passes remote callers on from a loopback address to the pod's address.
+    let is_host = |address: IpAddr| {
+        let address = address.to_canonical();
+        address == local_address || address.is_loopback() && local_address.is_loopback() || is_member(address)
+    };
+    is_host(address) && forwarded_for(request).is_none_or(|origin| origin.is_some_and(is_host))
+}
+
+/// The last known addresses of the hosts in the server lines. It starts new lookups, and waits for none.
+pub(super) fn member_addresses(ensemble: &Ensemble) -> Vec<IpAddr> {
+    let mut found = Vec::new();
+    for host in ensemble.members.values().flat_map(|member| &member.addresses).map(|address| address.host.as_str()) {
+        match crate::config::address_literal(host) {
+            Some(address) => found.push(address.to_canonical()),
+            None => found.extend(resolver::refresh(host).iter().map(|address| address.ip().to_canonical())),
+        }
+    }
+    found
 }
 
 /// Whether every client port that this caller can reach demands a login or a certificate.
@@ -81,14 +151,16 @@ fn is_named(policy: &Policy, root: &[Acl], identities: &[Id]) -> bool {
     policy.is_unbound(identities) || root.iter().any(|entry| entry.id.scheme != "world" && grants(entry))
 }
 
-/// The caller's address. Behind a proxy it is the last entry of X-Forwarded-For, because the caller can set all others.
+/// The last entry of X-Forwarded-For, because the caller can set all others. `Some(None)` if it is no address.
+fn forwarded_for(request: &Request) -> Option<Option<IpAddr>> {
+    let header = request.headers().get_all("x-forwarded-for").iter().next_back()?;
+    Some(header.to_str().ok().and_then(|list| list.rsplit(',').next()?.trim().parse().ok()))
+}
+
+/// The caller's address, also behind a proxy.
 fn peer(shared: &Shared, request: &Request) -> Option<IpAddr> {
-    match request.headers().get_all("x-forwarded-for").iter().next_back() {
-        Some(header) if shared.settings.trusts_forwarded_for => {
-            header.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()
-        }
-        _ => request.extensions().get::<Peer>().map(|peer| peer.address),
-    }
+    let forwarded = forwarded_for(request).filter(|_| shared.settings.trusts_forwarded_for);
+    forwarded.unwrap_or_else(|| request.extensions().get::<Peer>().map(|peer| peer.address))
 }
 
 /// Authenticates the header `Authorization: scheme [credentials]`. Returns at least one identity, or `None`.

@@ -57,18 +57,45 @@ pub(super) fn document(status: StatusCode, fields: &Fields) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], jackson::document(fields)).into_response()
 }
 
+/// What runs a command that is not in the table of Apache ZooKeeper's commands.
+#[derive(Clone, Copy)]
+pub(super) enum Handler {
+    Action,
+    Control(&'static control::Command),
+    LogLevel,
+}
+
+/// All such commands, by name.
+pub(super) fn own_commands() -> impl Iterator<Item = (&'static str, Handler)> {
+    let actions = shed_connections::NAMES.into_iter().chain([move_leader::NAME]).map(|name| (name, Handler::Action));
+    let controls = control::COMMANDS.iter().map(|command| (command.name, Handler::Control(command)));
+    actions.chain(controls).chain([(log_level::NAME, Handler::LogLevel)])
+}
+
+impl Handler {
+    pub fn of(name: &str) -> Option<Handler> {
+        own_commands().find(|(known, _)| *known == name).map(|(_, handler)| handler)
+    }
+
+    pub async fn run(self, shared: &Shared, name: &str, post: bool, request: Request) -> Response {
+        match self {
+            Handler::Action => run_action(shared, name, post, request).await,
+            Handler::Control(command) => control::run(shared, command, post, request).await,
+            Handler::LogLevel => log_level::run(shared, post, &request),
+        }
+    }
+}
+
+pub(super) fn unknown(name: &str) -> Response {
+    document(StatusCode::OK, &json::refusal(name, &format!("Unknown command: {name}")))
+}
+
 async fn run(shared: &Arc<Shared>, requested_name: &str, post: bool, request: Request) -> Response {
-    if requested_name == move_leader::NAME || shed_connections::NAMES.contains(&requested_name) {
-        return run_action(shared, requested_name, post, request).await;
-    }
-    if let Some(command) = control::named(requested_name) {
-        return control::run(shared, command, post, request).await;
-    }
-    if requested_name == log_level::NAME {
-        return log_level::run(shared, post, &request);
+    if let Some(handler) = Handler::of(requested_name) {
+        return handler.run(shared, requested_name, post, request).await;
     }
     let Some(command) = named(requested_name) else {
-        return document(StatusCode::OK, &json::refusal(requested_name, &format!("Unknown command: {requested_name}")));
+        return unknown(requested_name);
     };
     let serving = shared.serving();
     // Backup and restore scripts check the HTTP status. They would mistake Apache ZooKeeper's response, 200 with an

@@ -1,8 +1,8 @@
 //! The commands for an incident: `reload`, and those for sessions. All are privileged, and take their parameters from
 //! the URL.
 
-use super::super::command_runner::{CommandRunner, Purpose, Selection};
-use super::access::{authorize, viewer};
+use super::super::command_runner::{CommandRunner, Purpose, Rights, Selection};
+use super::access::{authorize, is_operator, viewer};
 use super::commands::{document, not_allowed};
 use super::routes::body;
 use super::{Shared, query};
@@ -16,9 +16,26 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// The most addresses and identities that can be blocked by command. Each handshake is compared with all.
-const BLOCKS_MAX: usize = 1_000;
+const PROTECTED: &str = "Not authorized: an ACL protects a znode that this command would reveal or remove, so it needs an \
+                         administrator or a caller on a member's host";
+
+enum Failure {
+    /// An ACL denies the action to the caller.
+    Protected,
+    Conflict(String),
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Failure::Conflict(why)
+    }
+}
+
+fn require(is_permitted: bool) -> Result<(), Failure> {
+    is_permitted.then_some(()).ok_or(Failure::Protected)
+}
 
 enum Action {
     Reload { is_forced: bool },
@@ -26,7 +43,9 @@ enum Action {
     Owner(String),
     Disconnect(Vec<i64>, Purpose),
     Expire(i64),
-    SetBlocked(ClientPattern, bool),
+    Block(ClientPattern),
+    Unblock(ClientPattern),
+    Report,
 }
 
 /// The parameters that have not been taken yet.
@@ -45,13 +64,13 @@ impl Parameters {
 }
 
 pub(super) struct Command {
-    name: &'static str,
+    pub name: &'static str,
     /// It changes the server, and so needs POST.
     is_change: bool,
     parse: fn(&mut Parameters) -> Result<Action, String>,
 }
 
-static COMMANDS: [Command; 7] = [
+pub(super) static COMMANDS: [Command; 8] = [
     Command { name: "reload", is_change: true, parse: |given| Ok(Action::Reload { is_forced: given.flag("force")? }) },
     Command { name: "sessions", is_change: false, parse: list },
     Command { name: "session_owner", is_change: false, parse: |given| given.required("path").map(Action::Owner) },
@@ -61,8 +80,9 @@ static COMMANDS: [Command; 7] = [
         is_change: true,
         parse: |given| session_id(&given.required("id")?).map(Action::Expire),
     },
-    Command { name: "block_client", is_change: true, parse: |given| set_blocked(given, true) },
-    Command { name: "unblock_client", is_change: true, parse: |given| set_blocked(given, false) },
+    Command { name: "block_client", is_change: true, parse: |given| client(given).map(Action::Block) },
+    Command { name: "unblock_client", is_change: true, parse: |given| client(given).map(Action::Unblock) },
+    Command { name: "member_report", is_change: false, parse: |_| Ok(Action::Report) },
 ];
 
 fn list(given: &mut Parameters) -> Result<Action, String> {
@@ -83,12 +103,8 @@ fn disconnect(given: &mut Parameters) -> Result<Action, String> {
     Ok(Action::Disconnect(given.required("id")?.split(',').map(session_id).collect::<Result<_, _>>()?, purpose))
 }
 
-fn set_blocked(given: &mut Parameters, is_blocked: bool) -> Result<Action, String> {
-    Ok(Action::SetBlocked(ClientPattern::parse(&given.required("client")?)?, is_blocked))
-}
-
-pub(super) fn named(name: &str) -> Option<&'static Command> {
-    COMMANDS.iter().find(|command| command.name == name)
+fn client(given: &mut Parameters) -> Result<ClientPattern, String> {
+    ClientPattern::parse(&given.required("client")?)
 }
 
 fn parse(command: &Command, request: &Request) -> Result<Action, String> {
@@ -104,7 +120,7 @@ fn parse(command: &Command, request: &Request) -> Result<Action, String> {
 pub(super) async fn run(shared: &Shared, command: &'static Command, post: bool, request: Request) -> Response {
     let refuse = |status, why: &str| document(status, &refusal(command.name, why));
     // A reload must work without a quorum: it may bring the certificates for one.
-    let running = match shared.with_data() {
+    let running = match shared.with_data(&request) {
         Ok(running) => running,
         Err(why) => return refuse(StatusCode::SERVICE_UNAVAILABLE, why),
     };
@@ -118,14 +134,21 @@ pub(super) async fn run(shared: &Shared, command: &'static Command, post: bool, 
         Ok(action) => action,
         Err(why) => return refuse(StatusCode::BAD_REQUEST, &why),
     };
-    viewer(shared, &request).log_change(command.name, request.uri().query());
+    let viewer = viewer(shared, &request);
+    viewer.log_change(command.name, request.uri().query());
 
+    let caller = viewer.name();
+    let rights = Rights::new(viewer, is_operator(shared, running, &request));
     let runner = running.runner.clone();
     let live = running.driver.live.clone();
     let work = async move {
-        let (status, mut fields, error) = match perform(action, &runner, &live).await {
+        let (status, mut fields, error) = match perform(action, rights, &runner, &live).await {
             Ok(fields) => (StatusCode::OK, fields, None),
-            Err(why) => (StatusCode::CONFLICT, json!({}), Some(why)),
+            Err(Failure::Conflict(why)) => (StatusCode::CONFLICT, json!({}), Some(why)),
+            Err(Failure::Protected) => {
+                tracing::warn!(command = command.name, caller, why = PROTECTED, "rejected an admin command");
+                (StatusCode::FORBIDDEN, json!({}), Some(PROTECTED.into()))
+            }
         };
         fields["command"] = command.name.into();
         fields["error"] = error.into();
@@ -139,25 +162,41 @@ pub(super) async fn run(shared: &Shared, command: &'static Command, post: bool, 
     }
 }
 
-async fn perform(action: Action, runner: &CommandRunner, live: &Live) -> Result<Value, String> {
+async fn perform(action: Action, mut rights: Rights, runner: &CommandRunner, live: &Live) -> Result<Value, Failure> {
     Ok(match action {
         Action::Reload { is_forced } => json!(live.reload(is_forced)?),
-        Action::List(selection) => json!(runner.sessions(selection).await),
+        Action::List(selection) => {
+            let listing = runner.sessions(selection).await;
+            require(listing.sessions.iter().all(|session| rights.may_see(runner, session)))?;
+            json!(listing)
+        }
         Action::Owner(path) => {
+            require(rights.may_read(runner, &path))?;
             let (session, znode) = runner.owner_of(&path)?;
+            require(rights.may_read(runner, &znode))?;
             json!({"id": format!("{session:#x}"), "znode": znode})
         }
-        Action::Disconnect(sessions, purpose) => json!({"disconnected": runner.disconnect(&sessions, purpose).await?}),
-        Action::Expire(_) if !runner.is_serving() => return Err("this server has no leader".into()),
+        // A session that is kept from its connection expires, and some clients never resume one.
+        Action::Disconnect(sessions, purpose) => {
+            require(rights.protected(runner, Some(&sessions)).is_empty())?;
+            json!({"disconnected": runner.disconnect(&sessions, purpose).await?})
+        }
+        Action::Expire(_) if !runner.is_serving() => return Err(Failure::Conflict("this server has no leader".into())),
         Action::Expire(session) => {
+            require(rights.protected(runner, Some(&[session])).is_empty())?;
             runner.expire(session).await.map(|()| json!({"expired": format!("{session:#x}")}))?
         }
-        Action::SetBlocked(pattern, is_blocked) => {
-            if is_blocked && runner.blocked().await.len() >= BLOCKS_MAX {
-                return Err(format!("{BLOCKS_MAX} clients are blocked already; block a network instead"));
-            }
-            runner.set_blocked(pattern, is_blocked).await;
+        // This member cannot tell whether an owner that is connected elsewhere, or not at all, would match.
+        Action::Block(pattern) => {
+            let spared = Arc::new(rights.protected(runner, None));
+            require(!runner.matches_any(pattern.clone(), spared.clone()).await)?;
+            runner.block(pattern, spared).await?;
             json!({"blocked": runner.blocked().await})
         }
+        Action::Unblock(pattern) => {
+            runner.unblock(pattern).await;
+            json!({"blocked": runner.blocked().await})
+        }
+        Action::Report => runner.member_report(),
     })
 }

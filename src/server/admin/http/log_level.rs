@@ -24,7 +24,7 @@ pub(super) fn run(shared: &Shared, post: bool, request: &Request) -> Response {
 
 fn filter_after(shared: &Shared, post: bool, request: &Request) -> Result<String, (StatusCode, String)> {
     let unavailable = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
-    let running = shared.with_data().map_err(unavailable)?;
+    let running = shared.with_data(request).map_err(unavailable)?;
     authorize(shared, running, NAME, request).map_err(|(status, why)| (status, why.to_owned()))?;
     if !shared.settings.log_level_enabled {
         return Err(unavailable("admin.logLevel.enabled is off"));

@@ -8,6 +8,7 @@ mod commands;
 mod control;
 mod history;
 mod liveness;
+mod local;
 mod log_level;
 mod move_leader;
 mod page;
@@ -26,6 +27,7 @@ mod tests;
 pub use address::Refused as AdminRefused;
 pub use history::Row;
 pub(in crate::server) use liveness::inform_watchdog;
+pub(in crate::server) use local::LocalAdmin;
 pub(in crate::server) use probes::serve_probes;
 
 use super::HttpEndpoint;
@@ -129,6 +131,7 @@ impl PageAccess {
 }
 
 /// The parts of a loaded server that the handlers use.
+#[derive(Clone)]
 pub struct Running {
     pub runner: Arc<CommandRunner>,
     pub driver: Arc<Driver>,
@@ -141,6 +144,26 @@ pub struct Running {
     pub digest: bool,
     /// True on a member of an ensemble, which rejects `restore`.
     pub ensemble: bool,
+}
+
+impl Running {
+    pub fn new(
+        config: &Config,
+        runner: Arc<CommandRunner>,
+        snapshotter: Arc<Snapshotter>,
+        monitor: Arc<Monitor>,
+    ) -> Self {
+        Running {
+            driver: monitor.driver.clone(),
+            disk_metrics: monitor.disk_metrics.clone(),
+            owners: snapshotter.storage().owner_rules(),
+            digest: config.digest_enabled,
+            ensemble: config.is_quorum(),
+            runner,
+            snapshotter,
+            monitor,
+        }
+    }
 }
 
 /// The state that all handlers share.
@@ -159,6 +182,19 @@ struct Shared {
 }
 
 impl Shared {
+    fn new(config: &Config, policy: Arc<Policy>, trace_mask: Arc<AtomicI64>) -> Arc<Self> {
+        Arc::new(Shared {
+            settings: Settings::new(config, policy),
+            trace_mask,
+            running: OnceLock::new(),
+            history: history::History::default(),
+            control: Worker::new("admin-control"),
+            restores: restore::Queue::default(),
+            stuck: Mutex::default(),
+            readiness: Arc::default(),
+        })
+    }
+
     fn config(&self) -> Arc<Config> {
         self.running.get().map_or_else(|| self.settings.at_start.clone(), |running| running.driver.live.config())
     }
@@ -176,8 +212,11 @@ impl Shared {
     }
 
     /// The server, if it can authorize a command without a quorum. Only a tree with data has the root's ACL.
-    fn with_data(&self) -> Result<&Running, &'static str> {
-        let loaded = self.running.get().filter(|running| running.driver.tree.read(Tree::zxid).0 > 0);
+    fn with_data(&self, request: &axum::extract::Request) -> Result<&Running, &'static str> {
+        let loaded = self
+            .running
+            .get()
+            .filter(|running| access::is_local_user(request) || running.driver.tree.read(Tree::zxid).0 > 0);
         self.serving().or(loaded).ok_or("this server has no data yet, so it cannot authorize the command")
     }
 
@@ -248,16 +287,7 @@ impl AdminServer {
             }
             Err(error) => return Err(ServerError::Admin(error)),
         };
-        let shared = Arc::new(Shared {
-            settings: Settings::new(config, policy),
-            trace_mask,
-            running: OnceLock::new(),
-            history: history::History::default(),
-            control: Worker::new("admin-control"),
-            restores: restore::Queue::default(),
-            stuck: Mutex::default(),
-            readiness: Arc::default(),
-        });
+        let shared = Shared::new(config, policy, trace_mask);
 
         let serving = shared.clone();
         let tls = https.clone();
@@ -289,6 +319,8 @@ impl AdminServer {
         if let Some(https) = &self.https {
             https.register(&running.driver.live, running.driver.member_stores.get());
         }
+        // Starts the lookups, so that the first caller on a member's host is recognized.
+        running.driver.ensemble().as_ref().map(access::member_addresses);
         assert!(self.shared.running.set(running).is_ok(), "a process loads its server once");
     }
 }

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
+mod access;
 mod exposure;
 mod page;
 mod since_3_9_7;

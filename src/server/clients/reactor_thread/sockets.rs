@@ -394,12 +394,18 @@ impl Sockets {
         Leftover::More
     }
 
-    /// Logs and counts the close of a connection, unless the client has closed it.
+    /// Logs and counts the close of a connection, unless the client has closed it. Tells all reactors of a blocked session.
     pub fn report_close(&self, number: Number) {
-        if let Some(connection) = self.reactor.connection(number)
-            && let Some((reason, session)) = connection.close_reason()
-        {
-            self.driver.closes.record(reason, connection.remote(), session, self.driver.clock.now_ms());
+        let Some(connection) = self.reactor.connection(number) else { return };
+        let Some((reason, session)) = connection.close_reason() else { return };
+        let now_ms = self.driver.clock.now_ms();
+        self.driver.closes.record(reason, connection.remote(), session, now_ms);
+
+        if let Some(blocked) = self.reactor.blocked_session(number, now_ms) {
+            for mailbox in &self.driver.mailboxes {
+                let blocked = blocked.clone();
+                mailbox.query(Box::new(move |reactor| reactor.exclusions.block_session(blocked)));
+            }
         }
     }
 
