@@ -1,0 +1,102 @@
+"""The commands for an incident, when the usual ways to a member are closed."""
+
+import asyncio
+import os
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import suppress
+
+import pytest
+from harness import network, wire
+from harness.client import Client
+from harness.programs import java, under_test
+
+from .scenario import Scenario, configure
+
+AUTH, AUTH_XID = 100, -4
+SECURED = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest", "4lw.commands.whitelist": "srvr",
+           "DigestAuthenticationProvider.superDigest": "super:lK75jTNcA+U9vtVEw5vB51mj/w4="}
+
+
+@pytest.mark.parametrize("name", ["frozen_member", "cut_off_member", "java_member", "stranger", "trial_observer", "own_host"])
+def test_on_separate_hosts(name: str) -> None:
+    if obstacle := network.obstacle():
+        pytest.skip(obstacle)
+    java()  # The sandbox cannot download it.
+    subprocess.run([sys.executable, "-B", "-m", "features.live.separate_hosts", f"Hosts.test_{name}"], check=True, timeout=300)
+
+
+class Incidents(Scenario):
+    async def test_an_operator_who_has_blocked_itself_can_undo_that(self) -> None:
+        self.prepare(settings=SECURED)
+        self.environment["OXKEEPER_AUTH"] = "digest:super:secret"
+        for member in self.members.values():
+            member.start()
+        await self.ask("status", "--wait", "--timeout", 60)
+
+        for client in ("127.0.0.1", "0.0.0.0/0", "digest:super"):
+            await self.ask("session", "block", client)
+            self.assertEqual((await self.ask("session"))["blocked"], [client])
+            await self.ask("session", "unblock", client)
+
+        await self.reload({"blockedClients": "127.0.0.1"})
+        await self.reload({"blockedClients": None})
+
+        await self.ask("session", "block", "127.0.0.1")
+        await self.members[1].stop()
+        await self.members[2].stop()
+        self.assertEqual((await self.ask("session", "unblock", "127.0.0.1", code=1))["unblocked"], "127.0.0.1")
+
+    async def test_without_a_status_report_an_unblock_needs_no_session(self) -> None:
+        await self.start(settings={"statusReport.enabled": "false", "4lw.commands.whitelist": "srvr,ruok"})
+        ports = {n: member.config.read_text().split("admin.serverPort=")[1].split()[0] for n, member in self.members.items()}
+        admins = [f"--admin={n}=127.0.0.1:{port}" for n, port in ports.items()]
+        for command in ("block", "unblock"):
+            await self.ask("session", *admins, command, "127.0.0.1")
+        await self.connect(1)
+
+    async def test_the_servers_user_needs_no_admin_port(self) -> None:
+        self.prepare(settings={"admin.requireAdministrator": "true"})
+        for member in self.members.values():
+            configure(member, {"admin.enableServer": "false"})
+        await self.ensemble.__aenter__()
+
+        for way in ((), ("--pid", self.members[1].pid)):
+            await self.ask("session", *way, "expire", hex((await self.connect(2)).state.id))
+            await self.ask("rebalance", *way)
+        for command in (("reload",), ("reload", "--all"), ("log-level", "--all", "info"), ("move-leader",)):
+            await self.ask(*command)
+        self.assertRegex(self.members[3].log.read_text(), r"expire_session.*caller=.*uid:\d+")
+
+        await self.members[1].stop(signal.SIGTERM)
+        await self.ask("session", "--pid", self.members[1].pid, code=2)
+
+    @pytest.mark.skipif(os.geteuid() != 0, reason="acting as another user needs root")
+    async def test_the_local_socket_serves_no_other_user(self) -> None:
+        await self.start([under_test()])
+        with socket.socket(socket.AF_UNIX) as caller:
+            caller.settimeout(10)
+            os.seteuid(65534)
+            try:
+                caller.connect(f"\0oxkeeper/{self.members[1].pid}/admin")
+            finally:
+                os.seteuid(0)
+            self.assertEqual(caller.recv(1), b"")
+
+    async def test_no_reactor_lets_a_blocked_session_resume(self) -> None:
+        await self.start([under_test()], {"reactorThreads": 4})
+        await self.ask("session", "block", "digest:bob")
+        address = self.members[1].address
+        with Client(address) as bob, suppress(wire.ZkError):
+            bob.call(AUTH, wire.integer(0) + wire.text("digest") + wire.text("bob:pw"), AUTH_XID)
+        await asyncio.sleep(1)
+
+        for _ in range(8):
+            await self.connect(1)
+            with self.assertRaises(OSError):
+                Client(address, session=bob.session, password=bob.password)
+
+        await self.ask("session", "unblock", "digest:bob")
+        Client(address, session=bob.session, password=bob.password).end()
