@@ -21,6 +21,7 @@ The exit status is 1 if the first server fails a check.
     scripts/bench fleet
     scripts/bench fleet memory list kill --sessions 15000 --oxkeeper NEW --baseline OLD --transports plain
     scripts/bench fleet rolling soak --servers oxkeeper --transports plain --rounds 1
+    scripts/bench fleet --servers oxkeeper --cores 96 --pod
 """
 
 import argparse
@@ -36,7 +37,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import clients
-from members import ROOT, VOTERS, Servers, machine, note
+from members import ROOT, VOTERS, Servers, machine, note, pod
 from report import MEASURES, Report
 from run import MAIN_ROWS, Run
 from turn import SESSIONS_PER_PROCESS_MAX
@@ -99,6 +100,7 @@ def create_parser() -> argparse.ArgumentParser:
         help="gets a line for each sample at once (target/bench-fleet.jsonl)")
     add("--logs", type=Path, metavar="DIRECTORY", help="gets the members' logs after each turn")
     add("--dir", type=Path, default=ROOT / "target/bench-data", help="parent of the data directories (target/bench-data)")
+    pod.add_arguments(parser)
     return parser
 
 
@@ -152,7 +154,7 @@ def main() -> int:
         if "tls" in options.transports:
             clients.create_certificates(Path(directory))
 
-        report = Report(file, options.servers)
+        report = Report(file, options.servers, options.pod)
         report.write({"machine": machine(), "versions": servers.versions(), "load_average_before": load_average, "options": vars(options)})
         try:
             Run(options, servers, Path(directory), report).measure()

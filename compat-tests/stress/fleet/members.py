@@ -10,33 +10,34 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 sys.path += [str(Path(__file__).resolve().parents[2] / name) for name in ("stress/summary", ".")]
+import usage
+from harness import pod
 from lib.free_ports import free_ports
 from processes import cpu_seconds, jit_seconds
 from results import table
-from servers import ROOT, Servers, roles, shared
+from servers import KEEP_COMPILER_THREADS, ROOT, Servers, roles, shared
 
-__all__ = ["ROOT", "VOTERS", "Members", "Servers", "cpu_seconds", "machine", "note", "show", "table"]
+__all__ = ["ROOT", "VOTERS", "Members", "Servers", "cpu_seconds", "machine", "note", "pod", "show", "table"]
 machine = shared.machine
 note = shared.note
 show = shared.show
 
 VOTERS = 3
 OPTIMIZED = "-Dzookeeper.watchManagerName=org.apache.zookeeper.server.watch.WatchManagerOptimized"
-# A compiler thread that ends would take its CPU time out of the JIT compiler's share.
-KEEP_COMPILER_THREADS = "-XX:-UseDynamicNumberOfCompilerThreads"
 
 
 class Members:
     """Three voters and then the observers, by index."""
 
-    def __init__(self, servers: Servers, kind: str, observers: int, certificates: Path | None, stack: ExitStack) -> None:
-        self.ensemble = servers.create(kind.removesuffix("-optimized"), VOTERS + observers, stack)
+    def __init__(self, servers: Servers, kind: str, observers: int, cores: int, certificates: Path | None, stack: ExitStack) -> None:
+        self.ensemble = servers.create(kind.removesuffix("-optimized"), VOTERS + observers, stack, cores)
         self.members = self.ensemble.members
         self.kind = kind
         self.certificates = certificates
         self.secure_ports = free_ports(len(self.members)) if certificates else []
         self.lines: dict[str, object] = {}
         self.ended_cpu_s = 0.0
+        self.peak_mb = 0.0
 
     def start(self, options: argparse.Namespace) -> None:
         flags = [f"-Xmx{options.java_heap_mb}m", KEEP_COMPILER_THREADS, *([OPTIMIZED] if self.kind == "java-optimized" else [])]
@@ -44,7 +45,7 @@ class Members:
             member.configure = functools.partial(self.configure, index, member.configure)
             if self.kind.startswith("java"):
                 member.command = [*member.command[:-1], *flags, member.command[-1]]
-        self.ensemble.start()
+        self.ensemble.start(**pod.settings(options))
 
     def configure(self, index: int, write: Callable[..., str], **lines: object) -> str:
         # A restart passes no lines.
@@ -74,6 +75,10 @@ class Members:
         """Includes the processes that have ended, and leaves out Java's JIT compiler."""
         return self.ended_cpu_s + cpu_seconds(self.pids()) - jit_seconds(self.pids())
 
+    def record_peak(self) -> None:
+        """Keeps the highest peak of any member. The kernel forgets it at an exit, and in `usage.reset_peak`."""
+        self.peak_mb = max(self.peak_mb, *(usage.peak_mb([pid]) for pid in self.pids()))
+
     def leader(self) -> int:
         return roles(self.ensemble).index("leader")
 
@@ -83,6 +88,7 @@ class Members:
                 member.fail(f"has exited with status {member.process.returncode}")
 
     def kill(self, index: int) -> None:
+        self.record_peak()
         member = self.members[index]
         process = [member.process.pid]
         self.ended_cpu_s += cpu_seconds(process) - jit_seconds(process)
@@ -91,6 +97,7 @@ class Members:
         member.stop()
 
     def restart(self, index: int) -> None:
+        self.record_peak()
         member = self.members[index]
         pid = member.process.pid
         jit_s = jit_seconds([pid])

@@ -6,13 +6,14 @@ from collections.abc import Iterator
 from typing import NamedTuple, TextIO
 
 import growth
-from members import note, show, table
+from members import note, pod, show, table
 from turn import Sample
 
 SCALING_MAX = 1.5
 COMMON = {"cpu_s": "CPU, s", "seconds": "elapsed, s", "closed": "connections closed", "expired": "sessions expired",
           "read_p99_ms": "bystander's p99 of reads, ms", "write_p99_ms": "bystander's p99 of writes, ms",
-          "generator_cpu_s": "load generator's CPU, s", "tcp_drops": "packets dropped by the kernel"}
+          "generator_cpu_s": "load generator's CPU, s", "tcp_drops": "packets dropped by the kernel",
+          "peak_mb": "highest peak of one member so far, MB"}
 MEASURES = {
     "memory": {"memory_mb": "memory above empty, MB"},
     "list": {"memory_mb": "peak memory added, MB"},
@@ -34,9 +35,10 @@ class Case(NamedTuple):
 
 
 class Report:
-    def __init__(self, file: TextIO, kinds: list[str]) -> None:
+    def __init__(self, file: TextIO, kinds: list[str], is_in_pod: bool) -> None:
         self.file = file
         self.kinds = kinds
+        self.is_in_pod = is_in_pod
         self.rounds: dict[Case, dict[str, list[Sample]]] = {}
         self.failures: list[tuple[Case, str, str]] = []
 
@@ -59,7 +61,7 @@ class Report:
     def figure(self, case: Case, kind: str, name: str) -> float | None:
         """A median could hide the one round that harmed a client."""
         values = [sample[name] for sample in self.rounds.get(case, {}).get(kind, []) if name in sample]
-        return (max if name in ("closed", "expired", "tcp_drops") else statistics.median)(values) if values else None
+        return (max if name in ("closed", "expired", "tcp_drops", "peak_mb") else statistics.median)(values) if values else None
 
     def lines(self) -> Iterator[list[str]]:
         for case in self.rounds:
@@ -74,6 +76,9 @@ class Report:
         for name in ("expired",) if case.row in ("kill", "rolling") else ("expired", "closed"):
             if count := self.figure(case, kind, name):
                 yield False, f"{count:,} {COMMON[name]}"
+
+        if self.is_in_pod and (peak_mb := self.figure(case, kind, "peak_mb")):
+            yield pod.verdict(peak_mb)
 
         if case.row == "soak":
             for sample in self.rounds[case][kind]:

@@ -51,7 +51,11 @@ class Run:
                 turn = self.start(kind, case, stack)
                 connected = workloads.connect(turn)
                 for case in cases:
-                    self.report.add(case, kind, connected if case.row == "memory" else self.measure_row(turn, kind, case))
+                    turn.members.record_peak()
+                    sample = connected if case.row == "memory" else self.measure_row(turn, kind, case)
+                    turn.members.record_peak()
+
+                    self.report.add(case, kind, sample | {"peak_mb": turn.members.peak_mb})
                     turn.check_watches()
             # The launcher reports a server that has died with SystemExit.
             except (FleetError, OSError, subprocess.CalledProcessError, SystemExit) as error:
@@ -59,7 +63,8 @@ class Run:
 
     def start(self, kind: str, case: Case, stack: ExitStack) -> Turn:
         certificates = self.certificates[case.transport]
-        members = Members(self.servers, kind, self.options.observers if case.row == "rolling" else 0, certificates, stack)
+        observers = self.options.observers if case.row == "rolling" else 0
+        members = Members(self.servers, kind, observers, self.options.cores, certificates, stack)
         members.start(self.options)
 
         self.turns += 1

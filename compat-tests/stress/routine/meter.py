@@ -6,12 +6,11 @@ import platform
 import signal
 import struct
 import sys
-import time
 from dataclasses import dataclass
 from pathlib import Path
 
 from harness.server import Server
-from stress.summary.processes import jit_seconds
+from stress.summary.processes import cpu_seconds_without_jit
 
 TRACEPOINTS = [Path(f"/sys/kernel/tracing/events/syscalls/sys_enter_{call}/id") for call in ("fsync", "fdatasync", "syncfs")]
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}.get(platform.machine(), -1)
@@ -82,8 +81,7 @@ class Meter:
             return Usage()
 
         pid = self._server.pid
-        # The clock of clock_getcpuclockid(3), which is finer than the ticks of /proc.
-        cpu_s = time.clock_gettime(~pid << 3 | 2) - jit_seconds([pid])
+        cpu_s = cpu_seconds_without_jit(pid)
         read_bytes = int(Path(f"/proc/{pid}/io").read_text().partition("rchar:")[2].split()[0])
         fsyncs = sum(int.from_bytes(os.read(counter, 8), sys.byteorder) for counter in self._counters)
         return Usage(1000 * cpu_s, read_bytes / 1e6, fsyncs)

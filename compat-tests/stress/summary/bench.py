@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The main figures in one run of about twenty minutes. Use an otherwise idle machine.
+"""The main figures in one run of about half an hour. Use an otherwise idle machine.
 
 The servers take turns at each load, with fsync on. Values have 100 bytes unless a row states their size.
 "s" is sessions, and "d" is outstanding requests per session.
@@ -14,6 +14,7 @@ floor      a program that does only the socket and log I/O; needs cc
     scripts/bench summary
     scripts/bench summary ensemble --oxkeeper NEW --baseline OLD --seconds 1
     scripts/bench summary ensemble-set-d1 --servers oxkeeper,floor --counts
+    scripts/bench summary cores --cores 2,64
 """
 
 import argparse
@@ -44,6 +45,13 @@ def executable(path: str) -> str:
     return path
 
 
+def core_counts(text: str) -> list[int]:
+    values = sorted(set(map(int, text.split(","))))
+    if values[0] < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return values
+
+
 def arguments() -> tuple[argparse.Namespace, list[Row]]:
     listing = "\n".join(f"  {row.group:<11} {row.name:<17} {row.text.format(**DEFAULTS)}" for row in ROWS)
     parser = argparse.ArgumentParser("scripts/bench summary", description=__doc__, epilog=f"groups and rows:\n{listing}",
@@ -57,6 +65,7 @@ def arguments() -> tuple[argparse.Namespace, list[Row]]:
     parser.add_argument("--rounds", type=int, help="turns of each server in each row (3)")
     parser.add_argument("--seconds", type=float, help="length of a turn (2); seven times that for large-open")
     parser.add_argument("--nodes", type=int, help="znodes of the group 'large' (1,000,000)")
+    parser.add_argument("--cores", type=core_counts, default="2,16,64", metavar="N,...", help="apparent cores of the group 'cores' (2,16,64)")
     parser.add_argument("--warm", type=float, metavar="FACTOR", help="multiplies the time limits of Java's warm-up (1)")
     parser.add_argument("--quick", action="store_true", help="one short round with small sizes and a cold JVM, to test the benchmark")
     parser.add_argument("--json", type=Path, metavar="FILE", default=ROOT / "target/bench-summary.json",

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TypeVar
 
+import cores
 import counts
 import scaling
 from loads import Generator, LoadError
@@ -16,11 +17,12 @@ from servers import Servers, Target, pids, shared
 
 T = TypeVar("T")
 # Creating the znodes of the large tree is most of its warm-up.
-JAVA_WARM_UP_MAX_S = {"ensemble": 150, "values": 60, "standalone": 40, "large": 12}
+JAVA_WARM_UP_MAX_S = {"ensemble": 150, "values": 60, "standalone": 40, "large": 12, "cores": 150}
 # Single requests are too few to make the JIT compiler optimize their code soon.
 JAVA_WARM_UP_LOAD = "mixed -c 15 -d 16 --write-percent 50"
 # Turns on the large tree are longer, so that they include snapshots.
 LARGE_TURN_FACTOR = 7
+REACTOR_COUNTS = (1, 64)
 
 
 class Run:
@@ -31,7 +33,7 @@ class Run:
 
     def measure(self, rows: list[Row]) -> None:
         groups = {"ensemble": self.loads, "values": self.loads, "standalone": self.loads,
-                  "large": self.large, "empty": self.empty, "scaling": self.scale}
+                  "large": self.large, "empty": self.empty, "scaling": self.scale, "cores": self.hosts, "reactors": self.hosts}
         for group, measure in groups.items():
             if chosen := [row for row in rows if row.group == group]:
                 with self.recording_failure(group), ExitStack() as stack:
@@ -72,14 +74,17 @@ class Run:
             turn, idle_turns = turn + 1, idle_turns + 1 if sample["jit_cores"] <= JIT_IDLE_CORES else 0
         self.results.note(f"{rows[0].group}: Java warmed up for {time.monotonic() - began:.0f} s.")
 
+    def warm_up(self, target: Target, rows: list[Row]) -> None:
+        with self.recording_failure("warm-up"):
+            if target.kind == "java":
+                self.warm_java(target, rows)
+            else:
+                self.generator.measure(target, next(row.load_for(target.kind) for row in rows if row.applies_to(target.kind)), 0.5)
+                wait_until_idle(pids(target))
+
     def compare(self, rows: list[Row], targets: dict[str, Target]) -> None:
-        for kind, target in targets.items():
-            with self.recording_failure("warm-up"):
-                if kind == "java":
-                    self.warm_java(target, rows)
-                else:
-                    self.generator.measure(target, next(row.load_for(kind) for row in rows if row.applies_to(kind)), 0.5)
-                    wait_until_idle(pids(target))
+        for target in targets.values():
+            self.warm_up(target, rows)
         for row in rows:
             for kind in self.turns(self.kinds(row)):
                 factor = LARGE_TURN_FACTOR if row.group == "large" and kind != "floor" else 1
@@ -124,6 +129,30 @@ class Run:
         for kind in self.turns(self.kinds(*rows)):
             self.results.add(rows[0], kind, {"value": 1000 * self.servers.create(kind, 1, stack).start()})
             stack.close()
+
+    def hosts(self, rows: list[Row], stack: ExitStack) -> None:
+        """All ensembles take turns, because the sizes are compared as well as the servers."""
+        group = rows[0].group
+        sizes = self.options.cores if group == "cores" else REACTOR_COUNTS
+        hosts = [(kind, size) for kind in self.kinds(*rows) for size in sizes]
+        shared.raise_file_limit(3 * cores.WATCHERS_PER_MEMBER * len(hosts) + 1000)
+
+        targets = {}
+        at_rest = {}
+        for kind, size in hosts:
+            target = targets[kind, size] = cores.start(self.servers, kind, stack, **{group: size})
+            wait_until_idle(pids(target))
+            at_rest[kind, size] = cores.at_rest(target)
+
+            cores.add_watchers(target, stack)
+            self.warm_up(target, rows)
+
+        for row in rows:
+            for kind, size in self.turns(hosts):
+                with self.recording_failure(row.name):
+                    sample = cores.measure(self.generator, targets[kind, size], row.load, self.options.seconds)
+                    self.results.add(row, kind, sample | at_rest[kind, size], size)
+                    wait_until_idle(pids(targets[kind, size]))
 
     def scale(self, rows: list[Row], stack: ExitStack) -> None:
         for row in rows:

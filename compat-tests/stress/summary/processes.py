@@ -26,6 +26,13 @@ def cpu_seconds(pids: list[int]) -> float:
     return sum(stat_seconds(Path(f"/proc/{pid}/stat").read_text()) for pid in pids)
 
 
+def cpu_seconds_without_jit(pid: int) -> float:
+    """Counts in nanoseconds, with the clock of clock_getcpuclockid(3). The JVM must keep its compiler threads."""
+    compilers = [thread for thread, name in thread_files(pid, "comm") if "Compiler" in name]
+    jit_ns = sum(int(Path(f"/proc/{pid}/task/{thread}/schedstat").read_text().split()[0]) for thread in compilers)
+    return time.clock_gettime(~pid << 3 | 2) - jit_ns / 1e9
+
+
 def jit_seconds(pids: list[int]) -> float:
     return sum(stat_seconds(stat) for pid in pids for _, stat in thread_files(pid, "stat") if "Compiler" in stat)
 

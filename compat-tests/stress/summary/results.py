@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from loads import Sample
-from rows import Row
+from rows import HOST_GROUPS, Row
 from servers import shared
 
 show = shared.show
@@ -63,16 +63,28 @@ class Results:
 
     def scaling(self) -> Iterator[list[str]]:
         for (row, server, size), series in self.series.items():
-            if size:
+            if row.group == "scaling":
                 cpu_us, smaller = series.figures()["cpu_us"], self.series.get((row, server, size // 10))
                 growth = ratio(cpu_us, smaller.figures()["cpu_us"]) if smaller else ""
                 yield [row.text, server, f"{size:,}", f"{show(cpu_us)} µs", growth, *speed(series)]
 
+    def hosts(self, group: str) -> Iterator[list[str]]:
+        chosen = {key: series.figures() for key, series in self.series.items() if series.row.group == group}
+        for (row, server, size), figures in chosen.items():
+            fewest = chosen[row, server, min(key[2] for key in chosen if key[:2] == (row, server))]
+            java = chosen.get((row, "java", size), {})
+
+            cpu = [f"{show(figures['cpu_us'])} µs", *(ratio(figures["cpu_us"], base.get("cpu_us", 0)) for base in (fewest, java))]
+            switches = [show(figures["switches"]), show(figures["wake_ups"]), ratio(figures["wake_ups"], fewest["wake_ups"])]
+            others = [show(figures[name]) for name in ("rate", "p99_us", "threads", "idle_wake_ups")]
+            yield [row.text, server, str(size), *cpu, *switches, *others]
+
     def remarks(self) -> Iterator[str]:
-        for (row, server, _), series in self.series.items():
+        for (row, server, size), series in self.series.items():
             figures = series.figures()
             if figures.get("jit_cores", 0) > JIT_IDLE_CORES:
-                yield f"{row.name}: the JIT compiler still used {figures['jit_cores']:.2f} cores, so Java was not fully warm; raise --warm."
+                name = f"{row.name}, {size} cores" if row.group == "cores" else row.name
+                yield f"{name}: the JIT compiler still used {figures['jit_cores']:.2f} cores, so Java was not fully warm; raise --warm."
             if "snapshots" in figures:
                 yield (f"{row.name}, {server}: reads had p50 {show(figures['read_p50_us'])} µs and p99 {show(figures['read_p99_us'])} µs; "
                        f"snapshots in all rounds: {sum(each['snapshots'] for each in series.rounds)}.")
@@ -83,6 +95,9 @@ class Results:
               [self.comparison(each, "cpu_us") + speed(each) for each in every if each.row.load and not each.size])
         table("Measure | Server | Value | Range | / Oxkeeper", [self.comparison(each, "value") for each in every if each.row.unit])
         table("Scaling | Server | Size | CPU per request | / smaller | Requests/s | p50, µs | p99, µs", list(self.scaling()))
+        for group in HOST_GROUPS:
+            table(f"Workload | Server | {group.capitalize()} | CPU per request | / fewest | / Java | Context switches | Wake-ups | / fewest"
+                  " | Requests/s | p99, µs | Idle member: threads | Idle member: wake-ups/s", list(self.hosts(group)))
         table("Per request to any member | Member | System calls | Voluntary switches | Involuntary switches",
               [[each.row.name, f"{each.server} {role}", *(show(counts.get(name)) for name in ("system_calls", "voluntary", "nonvoluntary"))]
                for each in every for role, counts in each.counts])

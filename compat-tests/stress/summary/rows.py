@@ -5,6 +5,9 @@ from dataclasses import dataclass
 from servers import shared
 
 OPEN_LOOP = "mixed -d 16 --rate 5000"
+ORDINARY = "mixed -c 198 -d 16 --keys 100 --keep"
+# The groups whose servers run at several numbers of apparent cores, or of reactors.
+HOST_GROUPS = ("cores", "reactors")
 # The loads of the Go client. All others are arguments of `oxkeeper bench`.
 CLIENT_LOADS = ("sync-get", "etcd-put", "etcd-get")
 
@@ -28,6 +31,8 @@ class Row:
         if self.group == "scaling":
             # The floor shows how much of the open loop's p99 comes from the machine.
             return kind in ("oxkeeper", "baseline") or (kind == "floor" and self.name == "scale-sessions")
+        if self.group in HOST_GROUPS:
+            return kind in ("oxkeeper", "baseline") or (kind == "java" and self.group == "cores")
         if kind == "floor":
             return bool(self.load) and not self.load.startswith(CLIENT_LOADS)
         return kind != "etcd" or bool(self.etcd_load)
@@ -60,4 +65,7 @@ ROWS = [
     Row("scale-watchers", "scaling", "watchers of one change, per event", "watch-recursive -c {size} -d 1", size=100),
     Row("scale-znodes", "scaling", "znodes beside the 1,000 in use: 90 % reads, s16 d16", "mixed -c 16 -d 16", size=100_000),
     Row("scale-keys", "scaling", "znodes, all in use: 90 % reads, s16 d16", "mixed -c 16 -d 16 --keys {size} --keep", size=10_000),
+    Row("cores-500", "cores", "three members with idle watchers: 500 requests/s, 90 % reads, s198", f"{ORDINARY} --rate 500"),
+    Row("cores-5000", "cores", "three members with idle watchers: 5,000 requests/s, 90 % reads, s198", f"{ORDINARY} --rate 5000"),
+    Row("reactors-set", "reactors", "three members with idle watchers: 100 writes/s, s3", "set -c 3 -d 1 --keys 100 --keep --rate 100"),
 ]

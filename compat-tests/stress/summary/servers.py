@@ -6,14 +6,20 @@ import http.client
 import json
 import runpy
 import subprocess
+import sys
 import time
 from contextlib import ExitStack, closing
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness.site import Site
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 shared = argparse.Namespace(**runpy.run_path(str(ROOT / "scripts/bench")))
 Target = shared.Server | shared.Ensemble
+# A compiler thread that ends would take its CPU time out of the JIT compiler's share.
+KEEP_COMPILER_THREADS = "-XX:-UseDynamicNumberOfCompilerThreads"
 FLOOR_ROLES = ["follower", "follower", "leader"]
 
 
@@ -86,10 +92,14 @@ class Servers:
         return {kind: subprocess.check_output([command[0], "--version"], text=True).splitlines()[0]
                 for kind, command in self.commands.items() if kind != "floor"}
 
-    def create(self, kind: str, count: int, stack: ExitStack) -> Target:
-        """Returns a server or an ensemble that has not started. `stack` removes it."""
-        environment = {"SERVER_JVMFLAGS": "", "JVMFLAGS": "", "OXKEEPER_LOG": "warn"}
-        members = [(Etcd if kind == "etcd" else shared.Server)(kind, self.commands[kind], self.directory, environment) for _ in range(count)]
+    def create(self, kind: str, count: int, stack: ExitStack, cores: int = 0) -> Target:
+        """Returns a server or an ensemble that has not started. `stack` removes it. `cores` fakes the number of cores."""
+        command = self.commands[kind]
+        if kind == "java" and cores:
+            command = [command[0], f"-XX:ActiveProcessorCount={cores}", KEEP_COMPILER_THREADS, *command[1:]]
+
+        environment = {**Site(cores=cores).environment(), "SERVER_JVMFLAGS": "", "JVMFLAGS": "", "OXKEEPER_LOG": "warn"}
+        members = [(Etcd if kind == "etcd" else shared.Server)(kind, command, self.directory, environment) for _ in range(count)]
         for member in members:
             stack.callback(discard, member)
         return shared.Ensemble(members) if count > 1 else members[0]
