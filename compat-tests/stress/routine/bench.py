@@ -104,7 +104,7 @@ async def take_turn(options: argparse.Namespace, kind: str, program: Program, si
     with tempfile.TemporaryDirectory(prefix=f"routine-{kind}-{site.znodes}-{site.old_files}-", dir=options.dir.resolve()) as name:
         directory = Path(name)
         try:
-            async with Turn(directory, program, site, has_admin_server=kind != "java") as turn:
+            async with Turn(directory, program, site, is_oxkeeper=kind != "java") as turn:
                 for event in events:
                     await event(turn)
                     for outcome in turn.outcomes:

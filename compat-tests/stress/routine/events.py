@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 from contextlib import closing
+from dataclasses import replace
 from http import HTTPStatus
 from signal import SIGKILL, SIGTERM
 
@@ -15,15 +16,22 @@ from .turn import ADMIN_PORT, Turn
 
 # Longer than Oxkeeper's followers wait for a leader, and under a quarter of the session timeout.
 STALL_S = 1.4
+STALL_ATTEMPTS = 3
 # A leader keeps 500 transactions in memory.
 MISSED_WRITES = 600
 
 
 async def stall(turn: Turn) -> None:
-    leader = await turn.settle()
-    async with turn.measure("stall", leader, keeps_running=True):
-        with faults.stalled(turn.network, turn.network.links_of([leader])):
-            await asyncio.sleep(STALL_S)
+    """On a slow machine, Oxkeeper may keep its leader. Such an attempt gets its own row, because it would flatter the ratios."""
+    for _ in range(STALL_ATTEMPTS):
+        leader = await turn.settle()
+        async with turn.measure("stall", leader, keeps_running=True):
+            with faults.stalled(turn.network, turn.network.links_of([leader])):
+                await asyncio.sleep(STALL_S)
+
+        if turn.outcomes[-1].elections or not turn.is_oxkeeper:
+            return
+        turn.outcomes[-1] = replace(turn.outcomes[-1], event="stall: no election")
 
 
 async def move_leader(turn: Turn) -> None:

@@ -58,9 +58,10 @@ def link_or_copy(source: str, target: str) -> None:
 
 
 class Turn(Ensemble):
-    def __init__(self, directory: Path, program: Program, site: Site, has_admin_server: bool) -> None:
+    def __init__(self, directory: Path, program: Program, site: Site, is_oxkeeper: bool) -> None:
+        self.is_oxkeeper = is_oxkeeper
         self.network = Network(MEMBERS, MTU)
-        admin = {"admin.enableServer": str(has_admin_server).lower(), "admin.serverAddress": "0.0.0.0", "admin.serverPort": ADMIN_PORT}
+        admin = {"admin.enableServer": str(is_oxkeeper).lower(), "admin.serverAddress": "0.0.0.0", "admin.serverPort": ADMIN_PORT}
         tree = Site(znodes=site.znodes)
         super().__init__(directory, dict.fromkeys(MEMBERS, program), settings={**SETTINGS, **admin}, network=self.network, site=tree)
 
