@@ -48,13 +48,11 @@ impl Reactor {
             OpCode::PING => connection.pinged(tree.zxid(), self.watches.is_subscriber(number), now_ms),
             _ => {}
         }
+        connection.is_clickhouse |= is_greeting(op, body);
         if !self.settings.policy.admits(connection.principal.ids()) {
-            return self.close_with_error(
-                number,
-                (header.xid, 0, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH),
-                CloseReason::AuthFailed,
-                turn,
-            );
+            let error = ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH;
+            let error = if connection.is_clickhouse { known_error(error) } else { error };
+            return self.close_with_error(number, (header.xid, 0, error), CloseReason::AuthFailed, turn);
         }
         let xid = if op == OpCode::PING { PING_XID } else { header.xid };
         if connection.dialect.lacks(op) {
@@ -65,7 +63,6 @@ impl Reactor {
                 turn,
             );
         }
-        connection.is_clickhouse |= is_greeting(op, body);
         let syncs = self.linearizable.covers(op, body);
         let violates_read_only =
             self.mode.is_read_only() && (op.class() == Some(Class::Write) || op == OpCode::SYNC || syncs);

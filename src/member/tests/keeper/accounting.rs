@@ -19,9 +19,9 @@ fn a_quota_counts_only_what_has_changed() {
         assert_eq!(world.call(a, call).err, OK);
     }
     for (call, error, usage) in [
-        (ensure_with("/q/a", &[0; 9]), ErrorCode(-10), "count=1,bytes=1"),
+        (ensure_with("/q/a", &[0; 9]), ErrorCode::OPERATION_TIMEOUT, "count=1,bytes=1"),
         (batch(OpCode::MULTI, [ensure("/q/a", 0), ensure("/q/a/b", 0)]), OK, "count=3,bytes=3"),
-        (ensure("/q/c", 0), ErrorCode(-10), "count=3,bytes=3"),
+        (ensure("/q/c", 0), ErrorCode::OPERATION_TIMEOUT, "count=3,bytes=3"),
         (ensure_with("/q/a", &[0; 9]), OK, "count=3,bytes=3"),
         (with_int(OpCode::TRY_REMOVE, "/q/a", -1), OK, "count=3,bytes=3"),
         (remove_all("/q/a"), OK, "count=1,bytes=1"),
@@ -122,7 +122,7 @@ fn clickhouse_gets_a_code_that_it_knows_in_a_multi_and_without_the_extensions() 
     world.call(a, on(OpCode::GET_DATA, FLAGS, &[0]));
 
     let reply = world.call(a, batch(OpCode::MULTI, ["/q/a", "/q/b", "/q/c"].map(create)));
-    assert_eq!(reply.body, results([0, 0, -10].map(|code: i32| (OpCode::ERROR, ErrorCode(code), code.to_bytes()))));
+    assert_eq!(reply.body, results([0, 0, -7].map(|code: i32| (OpCode::ERROR, ErrorCode(code), code.to_bytes()))));
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn above_a_budget_exactly_the_writes_that_add_nothing_pass() {
             SetDataRequest { path: Some("/a".into()), data: Some(&vec![0; bytes]), version: -1 }.to_bytes(),
         )
     };
-    let full = ErrorCode(-10);
+    let full = ErrorCode::OPERATION_TIMEOUT;
     let mut long_acl = create_request("/b", 0);
     long_acl.acl = long_acl.acl.map(|list| vec![list[0].clone(); 100]);
 

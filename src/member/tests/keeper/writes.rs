@@ -139,5 +139,5 @@ fn an_exceeded_budget_refuses_creates_and_allows_removals() {
     world.read_flags(a);
     let checked = batch(OpCode::MULTI, [on(OpCode::CHECK_STAT, "/", &[0xff; 72]), ensure("/a", 0)]);
     let errors = [ensure("/a", 0), checked, remove_all("/a")].map(|call| world.call(a, call).err);
-    assert_eq!(errors, [ErrorCode(-10), ErrorCode(-10), OK]);
+    assert_eq!(errors, [ErrorCode::OPERATION_TIMEOUT, ErrorCode::OPERATION_TIMEOUT, OK]);
 }
