@@ -20,7 +20,7 @@ echo "Using config: $ZOOCFG" >&2
 
 flags=()
 # Watchdogs look for Java's class in the command line. It stands last: what follows such a name is taken for a configuration of Java's.
-class=-Dproc=org.apache.zookeeper.server.quorum.QuorumPeerMain
+class=org.apache.zookeeper.server.quorum.QuorumPeerMain
 ZOO_DATADIR="$(setting dataDir "$ZOOCFG")"
 ZOO_DATALOGDIR="$(setting dataLogDir "$ZOOCFG")"
 if [ -n "${ZOO_DATADIR_AUTOCREATE_DISABLE:-}" ]; then

@@ -166,6 +166,17 @@ fn starts_server(tree: &clap::Command, arguments: &[String]) -> bool {
     }
 }
 
+/// Drops the command, and the name of Java's main class, which zkServer.sh appends for supervisors.
+fn configuration_arguments(arguments: &[String]) -> &[String] {
+    const MAIN_CLASSES: [&str; 2] =
+        ["org.apache.zookeeper.server.quorum.QuorumPeerMain", "org.apache.zookeeper.server.ZooKeeperServerMain"];
+
+    match &arguments[usize::from(arguments.first().is_some_and(|first| first == "server"))..] {
+        [rest @ .., last] if !rest.is_empty() && MAIN_CLASSES.contains(&last.as_str()) => rest,
+        all => all,
+    }
+}
+
 /// `help` with an unknown topic prints the help of the last command that it names, or that of the program.
 fn without_unknown_topic<'a>(tree: &clap::Command, arguments: &'a [String]) -> &'a [String] {
     let Some((_, topic)) = arguments.split_first().filter(|(first, _)| *first == "help") else { return arguments };
@@ -203,7 +214,7 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
     let (tree, rest) = (tree(), arguments.get(1..).unwrap_or_default());
     if starts_server(&tree, rest) {
         let (system, rest) = SystemProperties::collect(rest.iter().cloned(), "SERVER_JVMFLAGS", environment);
-        return serve(&rest[usize::from(rest.first().is_some_and(|first| first == "server"))..], &system);
+        return serve(configuration_arguments(&rest), &system);
     }
     if rest[0] == "cli" {
         return ExitCode::from(cli::run(rest[1..].iter().cloned(), environment));

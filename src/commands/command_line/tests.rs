@@ -126,3 +126,14 @@ fn options_may_precede_their_command() {
         assert!(line == expected || parse(expected).is_ok(), "{line}");
     }
 }
+
+#[test]
+fn the_main_class_may_follow_the_configuration() {
+    for (given, expected) in
+        [("server zoo.cfg CLASS", 1), ("2181 data CLASS", 2), ("server 2181 data", 2), ("server CLASS", 1)]
+    {
+        let line = given.replace("CLASS", "org.apache.zookeeper.server.quorum.QuorumPeerMain");
+        let arguments = Vec::from_iter(line.split(' ').map(String::from));
+        assert_eq!(super::configuration_arguments(&arguments).len(), expected, "{given}");
+    }
+}
