@@ -267,7 +267,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
-          description: "The kernel kills the server at the limit. Raise the limit, and set memoryBudgetInMb below it."
+          description: "The kernel throttles or kills the server at the limit. Raise the limit, and set memoryBudgetInMb below it."
           runbook: "docs/configuration.md#budgets-and-rate-limits"
       - alert: ZooKeeperManyWatches
         expr: watch_count > 1000000

@@ -157,7 +157,7 @@ impl Resources {
     pub(crate) fn memory_warning(&self) -> Option<String> {
         let percent = 100.0 * self.limit_ratio().filter(|ratio| *ratio > Self::LIMIT_RATIO_MAX)?;
         Some(format!(
-            "uses {percent:.0}% of its memory limit, at which the kernel kills it; raise the limit, and set \
+            "uses {percent:.0}% of its memory limit, at which the kernel throttles or kills it; raise the limit, and set \
              memoryBudgetInMb below it"
         ))
     }

@@ -1,4 +1,4 @@
-//! Warns before the kernel kills a server that no memory budget protects. It only reports, and refuses nothing.
+//! Warns before the kernel throttles or kills a server that no memory budget protects. It only reports, and refuses nothing.
 
 use crate::config::Config;
 use crate::os::platform::{self, Memory};
@@ -38,7 +38,7 @@ pub(in crate::server) fn warn_without_budget(config: &Config) {
     if let Some(limit) = unguarded(platform::imposed_memory_limit(), budget(config)) {
         tracing::warn!(
             limit_mb = limit >> 20,
-            "memory is limited, and the kernel kills this server if its data outgrows the limit; set memoryBudgetInMb below it"
+            "memory is limited, and the kernel throttles or kills this server if its data outgrows the limit; set memoryBudgetInMb below it"
         );
     }
 }
