@@ -12,6 +12,7 @@ use rustix::fs::{FlockOperation, flock};
 use super::dirs::Dirs;
 use super::error::StoreError;
 use super::process_scan;
+use crate::os::platform;
 
 /// How long to retry a directory that is in use. A read-only tool holds the lock for an instant, and a server that is
 /// shutting down may not have exited yet.
@@ -70,6 +71,10 @@ fn other_user(dirs: &Dirs) -> Option<StoreError> {
 
 fn take(dir: &Path) -> Result<Option<File>, StoreError> {
     let file = File::open(dir).map_err(StoreError::io(dir, "open the directory"))?;
+    if platform::is_network_share(&file) {
+        tracing::warn!(dir = %dir.display(), "this directory is on a network file system: a second server on another host would not be detected");
+    }
+
     let started = Instant::now();
     loop {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {

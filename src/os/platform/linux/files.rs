@@ -11,6 +11,14 @@ const EXT4: u64 = 0xEF53;
 const XFS: u64 = 0x5846_5342;
 const BTRFS: u64 = 0x9123_683E;
 const TMPFS: u64 = 0x0102_1994;
+const NFS: u64 = 0x6969;
+const CIFS: u64 = 0xFF53_4D42;
+const SMB2: u64 = 0xFE53_4D42;
+
+/// Whether other hosts can mount this directory, but do not see a `flock` on it.
+pub(crate) fn is_network_share(dir: &File) -> bool {
+    rustix::fs::fstatfs(dir).is_ok_and(|found| matches!(found.f_type as u64, NFS | CIFS | SMB2))
+}
 
 pub fn open_uncached(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits() as i32).open(path)

@@ -36,3 +36,7 @@ pub fn sync_all(file: &File) -> io::Result<()> {
 pub fn has_descriptors(dir: &Path) -> bool {
     dir.starts_with("/dev/fd")
 }
+
+pub(crate) fn is_network_share(dir: &File) -> bool {
+    rustix::fs::fstatfs(dir).is_ok_and(|found| found.f_flags & libc::MNT_LOCAL as u32 == 0)
+}
