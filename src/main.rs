@@ -144,7 +144,8 @@ impl Shutdown {
                 tracing::warn!("{why}: exiting now; unacknowledged writes may be missing after a restart");
                 log_output::exit(code.into())
             };
-            std::thread::spawn(move || {
+            // At the limit on threads, the shutdown has no timeout.
+            let _ = std::thread::Builder::new().spawn(move || {
                 std::thread::sleep(SHUTDOWN_TIMEOUT);
                 end("shutdown timed out waiting for the disk");
             });

@@ -6,16 +6,19 @@ use std::cell::RefCell;
 use std::net::{Shutdown, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, SendError, channel};
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
+use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 /// How long a stop waits for a thread that changes no data file. A name lookup or a connect cannot be interrupted.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const JOIN_POLL: Duration = Duration::from_millis(2);
+/// The most threads that [`blocking`] runs at once in a process.
+const BLOCKING_THREADS_MAX: usize = 512;
 
 thread_local! {
     /// Outside a server, a group that is never cancelled.
@@ -195,12 +198,37 @@ pub(super) fn task_thread(name: &str, task: impl Future + Send + 'static) -> Res
     thread(name.into(), move || drop(runtime.block_on(until_cancelled(task)))).map(drop)
 }
 
-/// A single-threaded runtime whose blocking tasks act for the current group. Dropping it waits for them.
+/// Runs work that may block on a [`thread`] of its own, or on this one if no thread can be started. tokio's blocking
+/// pool, which `tokio::fs` uses too, would panic at the limit on threads.
+pub(super) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+    static THREADS: Semaphore = Semaphore::const_new(BLOCKING_THREADS_MAX);
+    blocking_within(&THREADS, work)
+}
+
+fn blocking_within<T: Send + 'static>(
+    threads: &'static Semaphore,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (sender, result) = oneshot::channel();
+    let job: Box<dyn FnOnce() + Send> = Box::new(move || drop(sender.send(work())));
+
+    // A thread that cannot start drops its end of the channel, so that the job comes back.
+    let (to_thread, jobs) = channel::<Box<dyn FnOnce() + Send>>();
+    let _ = threads.try_acquire().map(|permit| {
+        thread("blocking".into(), move || {
+            jobs.into_iter().for_each(|job| job());
+            drop(permit);
+        })
+    });
+    if let Err(SendError(job)) = to_thread.send(job) {
+        job();
+    }
+    result
+}
+
+/// A single-threaded runtime. Its tasks use [`blocking`] for work that may block.
 pub(super) fn runtime() -> Result<Runtime, ServerError> {
-    let group = Group::current();
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.enable_all().on_thread_start(move || CURRENT.set(group.clone()));
-    builder.build().map_err(ServerError::system("runtime"))
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(ServerError::system("runtime"))
 }
 
 /// Returns `None` as soon as the current group is cancelled.
@@ -252,5 +280,14 @@ mod tests {
         group.join(Duration::ZERO);
         let threads = locked(&group.threads);
         assert_eq!(Vec::from_iter(threads.iter().flat_map(|thread| thread.handle.thread().name())), ["blocked"]);
+    }
+
+    #[test]
+    fn blocking_work_runs_in_place_only_if_there_is_no_thread() {
+        static NONE: Semaphore = Semaphore::const_new(0);
+        let id = || std::thread::current().id();
+
+        assert_eq!(blocking_within(&NONE, id).blocking_recv().unwrap(), id());
+        assert_ne!(blocking(id).blocking_recv().unwrap(), id());
     }
 }

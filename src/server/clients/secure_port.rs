@@ -11,6 +11,7 @@ use crate::server::ServerError;
 use crate::server::driver::Arrival;
 use crate::server::net::limits::{Admitted, Connections};
 use crate::server::net::named_port::NamedPort;
+use crate::server::threads::blocking;
 use crate::server::tls::{PortStores, TlsSession, accept_handshake};
 use crate::telemetry::metrics;
 use rustls::ServerConfig;
@@ -207,7 +208,7 @@ impl Shared {
             check_peer(tls_session.certificates(), &hosts, reverse_dns, Rules::Own, "ssl.clientHostnameVerification")
                 .map(|()| tls_session)
         };
-        tokio::task::spawn_blocking(check).await?
+        blocking(check).await.map_err(io::Error::other)?
     }
 
     fn hand_over(&self, socket: TcpStream, peer: SocketAddr, permit: Admitted, tls_session: Option<TlsSession>) {

@@ -2,6 +2,7 @@
 //! or a reactor.
 
 use crate::security::tls::rfc2253;
+use crate::server::threads::blocking;
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustls::pki_types::CertificateDer;
 use rustls::{ServerConfig, ServerConnection};
@@ -226,7 +227,8 @@ pub async fn accept_handshake(
         }
         let process = move || (connection.process_new_packets(), connection);
         let processed;
-        (processed, connection) = if may_block { tokio::task::spawn_blocking(process).await? } else { process() };
+        (processed, connection) =
+            if may_block { blocking(process).await.map_err(io::Error::other)? } else { process() };
         if let Err(error) = processed {
             // Send the TLS alert.
             let _ = connection.write_tls(&mut NonBlocking(socket));

@@ -4,6 +4,7 @@
 use super::Shared;
 use crate::os::systemd;
 use crate::server::driver::{Driver, Vitals};
+use crate::server::threads::blocking;
 use crate::server::{ServerError, locked, task_thread};
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,9 +50,8 @@ struct PendingChecks {
 impl PendingChecks {
     fn send(&mut self, driver: &Arc<Driver>) {
         self.core.get_or_insert_with(|| {
-            let (driver, (sender, response)) = (driver.clone(), oneshot::channel());
-            tokio::task::spawn_blocking(move || sender.send(driver.vitals()));
-            response
+            let driver = driver.clone();
+            blocking(move || driver.vitals())
         });
         if self.reactors.is_empty() {
             for mailbox in &driver.mailboxes {

@@ -4,6 +4,7 @@ use super::Running;
 use super::commands::document;
 use crate::consensus::zab::ServerId;
 use crate::member::{Input, Member};
+use crate::server::threads::blocking;
 use crate::telemetry::admin::json;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -31,7 +32,7 @@ async fn hand_over(running: &Running, id: Option<&String>) -> Result<ServerId, (
     let successor = driver.member(|member| member.successor(wanted)).map_err(|why| (StatusCode::CONFLICT, why))?;
     let epoch = driver.status().epoch_start;
     // The step may wait for the disk.
-    let _ = tokio::task::spawn_blocking(move || driver.step(Input::MoveLeader(Some(successor)))).await;
+    let _ = blocking(move || driver.step(Input::MoveLeader(Some(successor)))).await;
     let next_leader = |member: &Member| member.elected().filter(|_| member.status().epoch_start > epoch);
     let elected = tokio::time::timeout(TIMEOUT, async {
         loop {

@@ -5,6 +5,7 @@ use super::super::command_runner::Viewer;
 use super::Running;
 use crate::config::Config;
 use crate::security::tls::Dialler;
+use crate::server::threads::blocking;
 use crate::server::tree_lock::TreeLock;
 use crate::state::tree::{Node, Tree};
 use crate::survey::{Prober, RESPONSE_TIMEOUT, Seed};
@@ -57,7 +58,7 @@ impl EnsembleView {
             let status = prober.survey_from(vec![Seed { address, report }], Some(&|| runner.status_report(0)));
             status.map_or_else(|why| json!({ "error": why }), |status| json!({ "own_id": id, "status": status }))
         };
-        let status = tokio::task::spawn_blocking(survey).await.unwrap_or_default();
+        let status = blocking(survey).await.unwrap_or_default();
         latest.insert((Instant::now(), status)).1.clone()
     }
 }

@@ -4,6 +4,7 @@ use super::routes::text;
 use super::{AdminServer, Shared, address, admin_listener};
 use crate::config::Config;
 use crate::server::admin::health::HealthView;
+use crate::server::threads::blocking;
 use crate::server::{ServerError, locked};
 use axum::Router;
 use axum::extract::State;
@@ -38,7 +39,7 @@ pub(super) async fn ready(State(shared): State<Arc<Shared>>) -> Response {
     }
     let asking = async {
         let permit = shared.readiness.clone().lock_owned().await;
-        tokio::task::spawn_blocking(move || (readiness(&shared), permit)).await
+        blocking(move || (readiness(&shared), permit)).await
     };
     match tokio::time::timeout(READY_TIMEOUT, asking).await {
         Ok(Ok((response, _))) => response,

@@ -4,20 +4,54 @@ use super::commands::document;
 use super::{Running, Shared};
 use crate::disk::StoreError;
 use crate::disk::procedures::Snapshot;
-use crate::server::threads::disk_thread;
+use crate::server::threads::{blocking, disk_thread};
 use crate::telemetry::admin::{Command, View};
 use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
-use axum::body::Body;
+use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
+use hyper::body::Frame;
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::{self, Read};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
-use tokio_util::io::ReaderStream;
 
-/// Bytes of the file in memory at a time.
-const CHUNK: usize = 64 << 10;
+/// Bytes of the file that are read at a time.
+const CHUNK: usize = 1 << 20;
+
+/// A file as the body of a response. It holds the pending read, until the end of the file.
+struct Download(Option<oneshot::Receiver<io::Result<(File, Bytes)>>>);
+
+impl Download {
+    fn of(file: File) -> Self {
+        Download(Some(blocking(move || {
+            let mut chunk = Vec::with_capacity(CHUNK);
+            (&file).take(CHUNK as u64).read_to_end(&mut chunk)?;
+            Ok((file, chunk.into()))
+        })))
+    }
+}
+
+impl HttpBody for Download {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let Some(pending) = &mut self.0 else { return Poll::Ready(None) };
+        let result = ready!(Pin::new(pending).poll(cx));
+        self.0 = None;
+
+        let (file, chunk) = result.map_err(io::Error::other)??;
+        if chunk.is_empty() {
+            return Poll::Ready(None);
+        }
+        *self = Download::of(file);
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
+    }
+}
 
 /// Takes a snapshot; with `streaming=false` it stays on the server.
 pub(super) async fn send(
@@ -44,10 +78,7 @@ pub(super) async fn send(
         Ok((zxid, file, size)) => {
             let mut response = plain(StatusCode::OK);
             if streaming {
-                response = Response::new(Body::from_stream(ReaderStream::with_capacity(
-                    tokio::fs::File::from_std(file),
-                    CHUNK,
-                )));
+                response = Response::new(Body::new(Download::of(file)));
                 let octets = HeaderValue::from_static("application/octet-stream");
                 response.headers_mut().insert(header::CONTENT_TYPE, octets);
             }
