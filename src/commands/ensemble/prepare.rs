@@ -73,8 +73,11 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
     let like = if args.file.is_file() { &args.file } else { source };
     output_file::write(&args.file, lines.as_bytes(), Readers::Like(like))
         .map_err(|error| failed(&args.file, &error))?;
-    let text =
-        format!("wrote {} and {}; start the server, and run oxkeeper member add", args.file.display(), myid.display());
+    let text = format!(
+        "wrote {} and {}; start the server. To make it a voter, then run oxkeeper member add",
+        args.file.display(),
+        myid.display()
+    );
     Ok(Outcome { code: 0, text, json: json!({"config": args.file.to_string_lossy(), "myid": myid.to_string_lossy()}) })
 }
 
