@@ -275,3 +275,24 @@ fn find_deletes_only_old_and_unused_znodes() {
     assert_eq!(zk.ok("cli -q find / -empty -older 0s -delete").trim(), "/l/busy");
     assert_eq!(zk.ok("cli -q ls /l").trim(), "[data]");
 }
+
+#[test]
+fn a_dry_run_of_find_prints_what_the_deletion_prints() {
+    let zk = Fixture::start();
+    zk.script(&[
+        "create -p /l/a/leaked",
+        "create /l/a/too",
+        "create /l/data x",
+        "create -p /l/kept/x",
+        "setAcl /l/kept world:anyone:r",
+    ]);
+    let tree = zk.ok("cli -q ls -R /");
+
+    let preview = zk.run("cli -q find /l -empty -older 0s -delete -dry-run", "");
+    assert_eq!(zk.run("cli -q find /l -empty -older 0s --dry-run -delete", ""), preview);
+    assert_eq!(zk.ok("cli -q ls -R /"), tree);
+
+    assert_eq!(zk.run("cli -q find /l -empty -older 0s -delete", ""), preview);
+    assert_eq!(preview.0, 1, "one znode is protected");
+    assert_eq!(zk.ok("cli -q ls /l/a").trim(), "[]");
+}

@@ -15,7 +15,7 @@ use crate::wire::proto::acl::{ALL, Acl, CREATE, DELETE, READ};
 /// Outstanding requests.
 const PIPELINE: usize = 256;
 /// A version that no znode has. A write that expects it passes the permission check and then fails.
-const IMPOSSIBLE_VERSION: i32 = -2;
+pub(super) const IMPOSSIBLE_VERSION: i32 = -2;
 
 /// A znode to write, with its path on the server.
 pub(crate) struct Step<'a> {

@@ -139,7 +139,7 @@ def client_names(program: str, server: Server) -> set[str]:
     names: set[str] = set()
     usage = run(*shell, "help")
     for command, options in re.findall(r"^\t(\w+) ([^#\n]*)", usage.stdout + usage.stderr, re.MULTILINE):
-        names |= {f"command cli {command}"} | {f"flag cli {command} {flag}" for flag in re.findall(r"(?<!\w)-\w+", options)}
+        names |= {f"command cli {command}"} | {f"flag cli {command} {flag}" for flag in re.findall(r"(?<!\w)-\w[\w-]*", options)}
     for line in SHELL_COMMANDS:
         result = run(*shell, "--format", "json", *line.split())
         names |= json_names(f"cli {line.split()[0]}", result.stdout + result.stderr)

@@ -91,6 +91,8 @@ impl Options {
                 () if plain => parser.parsed.positionals.push(token.clone()),
                 () if token == "--" => plain = true,
                 () if parser.open.is_some() && !self.is_option(token) => parser.fill(token),
+                // The spelling of the commands outside the shell.
+                () if token == "--dry-run" && self.find("dry-run").is_some() => parser.option(&token[1..])?,
                 () if token.starts_with("--") => return Err(unrecognized(token)),
                 () if token.starts_with('-') && token != "-" => parser.option(token)?,
                 () => parser.parsed.positionals.push(token.clone()),

@@ -1,6 +1,6 @@
 //! The shell commands `tree`, `find` and `watch`, which zkCli.sh does not have.
 
-use super::stale::Stale;
+use super::stale::{Action, Stale};
 use super::{Context, number};
 use crate::client::{Client, Error, WatchMode};
 use crate::commands::cli::error::Failure;
@@ -28,10 +28,11 @@ pub(super) const FIND: Options = Options::any(&[
     flag("empty", "only znodes without children"),
     valued("older", "only znodes whose data and children have not changed for this long, such as 12h or 7d"),
     flag("delete", "delete them, unless they are ephemeral or have data; needs a path, -empty and -older"),
+    flag("dry-run", "with -delete: print what it would delete, and delete nothing"),
     valued("L", "maximum depth to search"),
 ]);
 pub(super) const FIND_USAGE: &str = "[path] [-name pattern] [-kind kind] [-data text] [-size [+|-]bytes] [-owner session] [-empty] \
-     [-older age] [-delete] [-L levels]";
+     [-older age] [-delete] [-dry-run] [-L levels]";
 
 pub(super) const WATCH: Options =
     Options::any(&[valued("n", "stop after this many events"), valued("t", "stop after this many seconds")]);
@@ -174,6 +175,12 @@ pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     let criteria = Criteria::of(args)?;
     let mut stale = args.value("older").map(Stale::older_than).transpose()?;
     let deletes = args.has("delete");
+    let action = match (deletes, args.has("dry-run")) {
+        (false, false) => Action::List,
+        (false, true) => return Err(Failure::Message("-dry-run needs -delete".into())),
+        (true, false) => Action::Delete,
+        (true, true) => Action::DryRun,
+    };
     if deletes && !(args.positional(1).is_some() && criteria.empty && stale.is_some()) {
         return Err(Failure::Message("-delete needs a path, -empty and -older".into()));
     }
@@ -195,8 +202,7 @@ pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
             Err(failure) => Err(failure),
             Ok(found) => {
                 let Metadata { stat, kind, .. } = &found.metadata;
-                let is_spared = deletes && (node.depth == 0 || stat.data_length > 0);
-                let is_match = criteria.accepts(&node.path, &found) && !is_spared;
+                let is_match = criteria.accepts(&node.path, &found);
                 if let Some(stale) = &mut stale {
                     stale.visit(&node.path, stat, *kind, is_match);
                 } else if is_match {
@@ -206,7 +212,7 @@ pub(super) fn find(cx: &Context, args: &Parsed) -> Result<(), Failure> {
             }
         },
     )?;
-    stale.map_or(Ok(()), |stale| stale.finish(cx, deletes))?;
+    stale.map_or(Ok(()), |stale| stale.finish(cx, top, action))?;
 
     if criteria.kind.is_some() && kinds.unsupported() {
         cx.print_diagnostic(TYPES_UNAVAILABLE);

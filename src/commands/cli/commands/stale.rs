@@ -5,11 +5,21 @@ use super::Context;
 use crate::commands::cli::error::Failure;
 use crate::commands::cli::output::Output;
 use crate::commands::cli::znode_type::Kind;
+use crate::commands::subtree::IMPOSSIBLE_VERSION;
 use crate::config::duration_ms;
 use crate::os::clock::Clock;
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::path::ZOOKEEPER;
 use crate::wire::proto::records::Stat;
+use std::collections::HashSet;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    List,
+    Delete,
+    /// Prints what `Delete` would print.
+    DryRun,
+}
 
 /// Selects the znodes whose data and children have not changed since a cutoff. A stat has no time for the last change
 /// of the children, only its zxid. The stats of other znodes show how old that zxid is at least.
@@ -45,14 +55,24 @@ impl Stale {
         }
     }
 
-    /// Prints the selected znodes. If it `deletes`, it prints those that it has deleted.
-    pub fn finish(self, cx: &Context, deletes: bool) -> Result<(), Failure> {
+    /// Prints the selected znodes of a search from `top`, or those of them that are deleted.
+    pub fn finish(self, cx: &Context, top: &str, action: Action) -> Result<(), Failure> {
+        let (spared, wanted): (Vec<_>, Vec<_>) = self
+            .candidates
+            .iter()
+            .partition(|(path, stat, _)| action != Action::List && (path == top || is_spared(cx, path, stat)));
         let (old, unproven): (Vec<_>, Vec<_>) =
-            self.candidates.iter().partition(|(_, stat, _)| stat.pzxid <= self.old_zxid);
+            wanted.into_iter().partition(|(_, stat, _)| stat.pzxid <= self.old_zxid);
 
+        let mut permitted_parents = HashSet::new();
         let mut refused = None;
         for (path, stat, kind) in old {
-            match if deletes { delete_unused(cx, path, stat) } else { Ok(true) } {
+            let result = match action {
+                Action::List => Ok(true),
+                Action::Delete => delete_unused(cx, path, stat),
+                Action::DryRun => may_delete(cx, path, &mut permitted_parents),
+            };
+            match result {
                 Ok(true) => cx.print(&Output::Found { path, stat, kind: *kind })?,
                 Ok(false) => {}
                 Err(failure) if failure.code() == Some(ErrorCode::NO_AUTH) => {
@@ -63,17 +83,49 @@ impl Stale {
             }
         }
 
+        if !spared.is_empty() {
+            cx.print_diagnostic(&format!(
+                "Left out {} znodes that have data, are ephemeral, belong to the server or are the start of the search",
+                spared.len()
+            ));
+        }
         if !unproven.is_empty() {
-            cx.print_diagnostic(&format!("Left out {} znodes whose children may have changed since", unproven.len()));
+            cx.print_diagnostic(&format!(
+                "Left out {} znodes whose children may have changed since. Only a znode that was written later can date that \
+                 change: create one with data below {top} now, and repeat this command once it is old enough. \
+                 Or use -older 0s, which also takes those in use",
+                unproven.len()
+            ));
         }
         refused.map_or(Ok(()), Err)
     }
 }
 
-/// Returns false if the znode belongs to a session or to the server, or has changed since it had this stat.
-fn delete_unused(cx: &Context, path: &str, stat: &Stat) -> Result<bool, Failure> {
+fn is_spared(cx: &Context, path: &str, stat: &Stat) -> bool {
     let is_system = format!("{}/", cx.session.server_path(path)).starts_with(&format!("{ZOOKEEPER}/"));
-    if is_system || stat.ephemeral_owner != 0 || cx.session.exists(path, false)?.as_ref() != Some(stat) {
+    is_system || stat.ephemeral_owner != 0 || stat.data_length > 0
+}
+
+/// Asks the server with a delete that cannot succeed. The permission is that of the parent.
+fn may_delete<'a>(cx: &Context, path: &'a str, permitted_parents: &mut HashSet<&'a str>) -> Result<bool, Failure> {
+    let (parent, _) = path.rsplit_once('/').unwrap_or_default();
+    if permitted_parents.contains(parent) {
+        return Ok(true);
+    }
+
+    match cx.session.delete(path, IMPOSSIBLE_VERSION) {
+        Err(failure) if failure.code() == Some(ErrorCode::NO_NODE) => Ok(false),
+        Err(failure) if failure.code() != Some(ErrorCode::BAD_VERSION) => Err(failure),
+        _ => {
+            permitted_parents.insert(parent);
+            Ok(true)
+        }
+    }
+}
+
+/// Returns false if the znode has changed since it had this stat.
+fn delete_unused(cx: &Context, path: &str, stat: &Stat) -> Result<bool, Failure> {
+    if cx.session.exists(path, false)?.as_ref() != Some(stat) {
         return Ok(false);
     }
 
