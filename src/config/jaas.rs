@@ -1,12 +1,13 @@
 //! A parser for JAAS files, which hold SASL credentials. A file has sections, each with login modules and their
 //! options. `security::jaas` interprets the modules.
 
+use super::properties::line_ends;
 use nom::branch::alt;
 use nom::bytes::complete::{escaped_transform, tag, take_till, take_until, take_while_m_n, take_while1};
 use nom::character::complete::{anychar, char, one_of, satisfy};
-use nom::combinator::{map, map_res, not, opt, recognize, value};
-use nom::multi::{many0, many0_count, many1_count};
-use nom::sequence::{delimited, pair, preceded, separated_pair, terminated};
+use nom::combinator::{map, map_res, not, recognize, value};
+use nom::multi::{many0_count, many1_count};
+use nom::sequence::{delimited, pair, preceded};
 use nom::{IResult, Parser};
 use std::collections::BTreeMap;
 
@@ -24,6 +25,20 @@ pub type Sections = BTreeMap<String, Vec<LoginModule>>;
 
 /// Parses the text of a JAAS file. On a syntax error, returns the line at which the invalid section begins.
 pub fn parse(text: &str) -> Result<Sections, usize> {
+    parse_explained(text).map_err(|error| error.section_line)
+}
+
+/// It quotes nothing, because any word may be part of a password.
+#[derive(Debug)]
+pub(crate) struct SyntaxError {
+    pub section_line: usize,
+    pub line: usize,
+    pub expected: &'static str,
+}
+
+pub(crate) fn parse_explained(text: &str) -> Result<Sections, SyntaxError> {
+    let line_of = |rest: &str| line_ends(&text[..text.len() - rest.len()]) + 1;
+
     let mut rest = text;
     let mut sections = Sections::new();
     loop {
@@ -31,12 +46,22 @@ pub fn parse(text: &str) -> Result<Sections, usize> {
         if rest.is_empty() {
             return Ok(sections);
         }
-        let Ok((after, (name, modules))) = section(rest) else {
-            return Err(text[..text.len() - rest.len()].matches('\n').count() + 1);
-        };
+
+        let mut cursor = Cursor { rest, open_quote: None };
+        let (name, modules) = cursor.section().map_err(|expected| {
+            let parsed = &rest[..rest.len() - cursor.rest.len()];
+            let has_hash_comment =
+                parsed.lines().last().is_some_and(|line| line.split_whitespace().any(|word| word.starts_with('#')));
+            let (at, expected) = match cursor.open_quote {
+                Some(at) => (at, "a closing straight quote"),
+                None if has_hash_comment => (cursor.rest, "`//` instead of `#` before a comment"),
+                None => (cursor.rest, expected),
+            };
+            SyntaxError { section_line: line_of(rest), line: line_of(at), expected }
+        })?;
         // If two sections have the same name, the later one wins, as in Java.
         sections.insert(name, modules);
-        rest = after;
+        rest = cursor.rest;
     }
 }
 
@@ -124,15 +149,54 @@ fn option_value(text: &str) -> Parsed<'_, String> {
     preceded(|text| blank_with(text, "//"), alt((quoted('"'), quoted('\''), map(plain, String::from)))).parse(text)
 }
 
-fn module(text: &str) -> Parsed<'_, LoginModule> {
-    let option = separated_pair(word, sign('='), option_value);
-    // The control flag, such as `required`, combines the results of several modules. It is ignored.
-    let (rest, (class, _flag, options)) = terminated((word, word, many0(option)), sign(';')).parse(text)?;
-    Ok((rest, LoginModule { class, options: options.into_iter().collect() }))
+/// A position in a section. After an error, it is at the end of the last valid token.
+struct Cursor<'a> {
+    rest: &'a str,
+    /// The first value that spans lines. If an error follows, its closing quote is probably missing.
+    open_quote: Option<&'a str>,
 }
 
-fn section(text: &str) -> Parsed<'_, (String, Vec<LoginModule>)> {
-    pair(word, delimited(sign('{'), many0(module), pair(sign('}'), opt(sign(';'))))).parse(text)
+impl<'a> Cursor<'a> {
+    fn take<P: Parser<&'a str>>(&mut self, mut parser: P) -> Option<P::Output> {
+        let (rest, output) = parser.parse(self.rest).ok()?;
+        self.rest = rest;
+        Some(output)
+    }
+
+    /// The error says what was expected.
+    fn section(&mut self) -> Result<(String, Vec<LoginModule>), &'static str> {
+        let name = self.take(word).ok_or("the name of a section")?;
+        self.take(sign('{')).ok_or("`{` after the name of the section")?;
+
+        let mut modules = Vec::new();
+        while let Some(class) = self.take(word) {
+            // The control flag combines the results of several modules. It is ignored.
+            self.take(word)
+                .ok_or("a login module and a flag such as `required`, or `};`. Only the last option ends with `;`")?;
+            modules.push(LoginModule { class, options: self.options()? });
+        }
+
+        self.take(sign('}')).ok_or("`};` at the end of the section")?;
+        self.take(sign(';'));
+        Ok((name, modules))
+    }
+
+    fn options(&mut self) -> Result<BTreeMap<String, String>, &'static str> {
+        let mut options = BTreeMap::new();
+        while let Some(name) = self.take(word) {
+            self.take(sign('=')).ok_or("an option of the form name=\"value\", with straight quotes")?;
+
+            let start = self.rest;
+            let value = self.take(option_value).ok_or("a value between straight quotes")?;
+            if value.contains(['\n', '\r']) {
+                self.open_quote.get_or_insert(start);
+            }
+            options.insert(name, value);
+        }
+
+        self.take(sign(';')).ok_or("an option, or `;` after the last one")?;
+        Ok(options)
+    }
 }
 
 #[cfg(test)]
@@ -204,5 +268,20 @@ mod tests {
         assert_eq!(parse("Server {\n a.B required;\n};\nOther {\n a.B required\n}"), Err(4));
         assert_eq!(parse("Server"), Err(1));
         assert_eq!(parse("Server { a.B required x=\"open; };"), Err(1));
+    }
+
+    #[test]
+    fn a_syntax_error_is_explained_at_its_own_line() {
+        for (options, line, expected) in [
+            ("a=\"1\"\nb=\"2\"", 4, "`;` after the last"),
+            ("a=\"1\";\nb=\"2\";", 4, "Only the last"),
+            ("a=\"1\nb=\"2\";", 3, "closing"),
+            ("a=\"1\"\r\nb=“two words”\nc=3;", 4, "straight quotes"),
+            ("a=\"1\"\rb=;", 4, "a value"),
+            ("# the users\na=1;", 3, "comment"),
+        ] {
+            let error = parse_explained(&format!("Server {{\na.B required\n{options}\n}};")).unwrap_err();
+            assert!(error.line == line && error.expected.contains(expected), "{options}: {error:?}");
+        }
     }
 }

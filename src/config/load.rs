@@ -10,6 +10,7 @@ use super::error::{ConfigError, ExitCode, Loudness, Note};
 use super::families::{AUTH_PROVIDER, METRICS, SUPER_USER};
 use super::keys::{Applies, Bound, Entry, Key, Source};
 use super::properties::{Properties, Property};
+use super::redacted::stray_secrets;
 use super::servers::Ensemble;
 use super::system::{NO_JMX, SystemProperties};
 use super::table::{Config, ENTRIES, name};
@@ -28,7 +29,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    fn line(self) -> Option<usize> {
+    pub(super) fn line(self) -> Option<usize> {
         match self {
             Self::Line(line) => Some(line),
             Self::System(_) | Self::Argument => None,
@@ -95,6 +96,9 @@ autopurge.purgeInterval=1
 
 /// The end of the warning about an invalid value that is replaced by the default.
 pub(super) const DEFAULT_IS_USED: &str = "; the default is used";
+
+/// The start of the warning about an unknown key.
+pub(super) const NOT_KNOWN: &str = "is not known and has no effect";
 
 /// Where the exact `autopurge.purgeInterval` is kept if it has a unit. Its field holds whole hours.
 pub(super) const PURGE_INTERVAL_MS: &str = "zookeeper.autopurge.purgeIntervalInMs";
@@ -195,6 +199,11 @@ impl Config {
         Duration::from_millis(exact_ms.filter(|ms| ms.div_ceil(HOUR_MS) == hours).unwrap_or(hours * HOUR_MS))
     }
 
+    /// The lines of zoo.cfg as it was loaded.
+    pub(super) fn properties(&self) -> Properties {
+        self.more.text.as_ref().and_then(|text| Properties::parse(text.expose().as_bytes()).ok()).unwrap_or_default()
+    }
+
     /// Logs all [`More::notes`] through `tracing`.
     pub fn log_notes(&self) {
         self.more.notes.iter().for_each(Note::log);
@@ -279,13 +288,14 @@ impl Config {
             None if self.apply_family_key(short, value, None) || is_log_setting(short) => {}
             None => {
                 self.more.unknown.insert(short.to_owned(), value.to_owned());
-                self.note(Loudness::Warn, &shown_name, None, "is not known and has no effect");
+                self.note(Loudness::Warn, &shown_name, None, NOT_KNOWN);
             }
         }
     }
 
     fn apply_lines(&mut self, properties: &Properties) -> Result<(), ConfigError> {
-        for line in &properties.replaced {
+        let secrets = stray_secrets(properties);
+        for line in properties.replaced.iter().filter(|line| !secrets.contains(&*line.key)) {
             let last = properties.get(&line.key).map_or(0, |last| last.line);
             self.note(
                 Loudness::Warn,
@@ -297,8 +307,8 @@ impl Config {
         for line in &properties.entries {
             match Entry::find(&line.key) {
                 Some(entry) if entry.key.source == Source::SystemOnly => {
-                    let text =
-                        format!("has no effect in zoo.cfg; pass it to the process as -D{}={}", line.key, line.value);
+                    let value = if entry.key.reading == Reading::Secret { "..." } else { &line.value };
+                    let text = format!("has no effect in zoo.cfg; pass it to the process as -D{}={value}", line.key);
                     self.note(Loudness::Warn, &line.key, Some(line.line), text);
                 }
                 Some(entry) => self
@@ -306,7 +316,7 @@ impl Config {
                     .map_err(|error| error.at_line(Some(line.line)))?,
                 None if Ensemble::owns(&line.key) || line.key == "version" => {}
                 None if self.apply_family_key(&line.key, &line.value, Some(line.line)) => {}
-                None => self.record_unknown(line),
+                None => self.record_unknown(line, secrets.contains(&*line.key)),
             }
         }
         Ok(())
@@ -343,11 +353,18 @@ impl Config {
 
     fn warn_of_unknown(&mut self, key: &str, line: Option<usize>) {
         let hint = mistakes::nearest_key(key).map(|key| format!("; did you mean {key}?")).unwrap_or_default();
-        self.note(Loudness::Warn, key, line, format!("is not known and has no effect{hint}"));
+        self.note(Loudness::Warn, key, line, format!("{NOT_KNOWN}{hint}"));
     }
 
-    fn record_unknown(&mut self, line: &Property) {
-        self.warn_of_unknown(&line.key, Some(line.line));
+    fn record_unknown(&mut self, line: &Property, may_be_secret: bool) {
+        if may_be_secret {
+            let text = format!(
+                "{NOT_KNOWN}; it is not shown, because it may be part of a password. Keep a value on the line of its key"
+            );
+            self.more.notes.push(Note { line: Some(line.line), ..Note::general(Loudness::Warn, text) });
+        } else {
+            self.warn_of_unknown(&line.key, Some(line.line));
+        }
         self.more.unknown.insert(line.key.clone(), line.value.clone());
     }
 

@@ -4,6 +4,7 @@
 use super::REACTORS_MAX;
 use super::keys::Source;
 use super::table::{ENTRIES, name};
+use super::text::has_typographic_quotes;
 use super::value::{Reading, Value};
 
 /// A misspelt key has at most one wrong letter in this many.
@@ -18,7 +19,7 @@ pub(super) fn in_value(key: &str, reading: Reading, value: &str) -> Option<&'sta
     };
     Some(match reading {
         Reading::Text | Reading::Secret | Reading::Path | Reading::Host | Reading::Class | Reading::List => {
-            if is_quoted {
+            if is_quoted || has_typographic_quotes(value) {
                 "the quotes are part of the value; remove them"
             } else if value.contains(" #") || value.contains("\t#") {
                 "the text after # is part of the value; put a comment on a line of its own"
@@ -68,6 +69,7 @@ mod tests {
             ("dataLogDir=~/logs", "~ is not expanded"),
             ("dataLogDir=${HOME}/logs", "variables"),
             ("ssl.keyStore.password='hush'", "quotes"),
+            ("ssl.keyStore.password=“hush”", "quotes"),
             ("4lw.commands.whitelist=stat ruok", "matches no command"),
             ("4lw.commands.whitelist=RUOK", "matches no command"),
             ("tickTiem=2000", "did you mean tickTime?"),

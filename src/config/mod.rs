@@ -6,6 +6,7 @@
 // A file passes through `properties.rs` (syntax), `load.rs` (values), `servers.rs` (members) and `rules.rs`
 // (consistency). Only `table.rs` may spell a key's name. Must not depend on any layer but `wire`.
 
+mod client_limits;
 pub mod dynamic;
 mod error;
 mod families;
@@ -42,7 +43,7 @@ pub use keys::{Applies, Bound, Entry, Family, Key, Source, Unit};
 pub(crate) use load::duration_ms;
 pub use load::{More, Origin, Setting};
 pub use properties::{Properties, Property};
-pub(crate) use reload::{Change, ConfigFile, ReloadReport};
+pub(crate) use reload::{Change, ConfigFile, ReloadMode, ReloadReport};
 pub use rules::scheme_of_class;
 pub use sample::sample;
 pub use servers::{ClientAddress, Ensemble, Flaw, Host, Member, MemberAddress, java_address};

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::client_limits::LISTS;
 use super::error::{ConfigError, Loudness};
 use super::families::{AUTH_PROVIDER, SUPER_USER};
 use super::keys::{Applies, Entry, Key, Source, copy_property};
-use super::load::{DEFAULT_IS_USED, PURGE_INTERVAL_MS};
-use super::properties::Properties;
+use super::load::{DEFAULT_IS_USED, NOT_KNOWN, PURGE_INTERVAL_MS};
 use super::servers::Ensemble;
 use super::system::SystemProperties;
 use super::table::{Config, ENTRIES, name};
@@ -68,12 +68,32 @@ pub(crate) struct Change {
     pub to: String,
 }
 
-/// What a reload has done.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReloadMode {
+    /// Take unknown keys, a file that seems cut off, and credentials that the other members would refuse.
+    pub is_forced: bool,
+    /// Check and report everything, but apply nothing.
+    pub is_dry_run: bool,
+}
+
+impl ReloadMode {
+    /// The parameters of the admin command. Release 1.1.0 refuses a request with `dry_run`.
+    pub(crate) fn query(self) -> Option<&'static str> {
+        match (self.is_forced, self.is_dry_run) {
+            (false, false) => None,
+            (true, false) => Some("force=true"),
+            (false, true) => Some("dry_run=true"),
+            (true, true) => Some("dry_run=true&force=true"),
+        }
+    }
+}
+
+/// What a reload has done, or would do.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ReloadReport {
     pub changed: Vec<Change>,
-    /// The other files that had changed: stores and JAAS sections.
+    /// The other files that had changed: stores, JAAS sections and keytabs.
     pub reloaded: Vec<String>,
     /// The other keys that differ from those of the server's start.
     pub needs_restart: Vec<Change>,
@@ -93,22 +113,17 @@ impl ConfigFile {
         ConfigFile { system: system.clone(), at_start: config.clone(), latest: config.clone() }
     }
 
-    /// Reads the file again. A start replaces some invalid values by their defaults, as Java does. Here a new one is an
-    /// error, because a typing error would remove a limit.
-    pub(crate) fn read(&self) -> Result<(Config, ReloadReport), ConfigError> {
+    /// Reads the file again.
+    pub(crate) fn read(&self, is_forced: bool) -> Result<(Config, ReloadReport), ConfigError> {
         let Some(path) = &self.at_start.more.file else { return Ok((self.latest.clone(), ReloadReport::default())) };
         let config = Config::load(path, &self.system)?;
 
-        let mut report = ReloadReport::default();
-        for note in config.more.notes.iter().filter(|note| note.loudness >= Loudness::Warn) {
-            if self.latest.more.notes.iter().any(|old| old.key == note.key && old.text == note.text) {
-                continue;
-            }
-            if let Some((key, why)) = note.key.as_ref().zip(note.text.strip_suffix(DEFAULT_IS_USED)) {
-                return Err(ConfigError::key(key, why).at_line(note.line).in_file(path));
-            }
-            report.warnings.push(note.to_string());
+        if let Some(line) = cut_line(&self.latest, &config).filter(|_| !is_forced) {
+            let why = "the file seems to be cut off here; if it is complete, end it with a line break";
+            return Err(ConfigError::new(why).at_line(Some(line)).in_file(path));
         }
+        let warnings = self.warnings(&config, is_forced).map_err(|error| error.in_file(path))?;
+        let mut report = ReloadReport { warnings, ..ReloadReport::default() };
 
         let is_reloadable = |key: &str| Entry::find(key).is_some_and(|entry| entry.key.is_reloadable());
         let is_rewritten =
@@ -117,6 +132,33 @@ impl ConfigFile {
         report.needs_restart =
             changes(&self.at_start, &config, |key| has_effect(key) && !is_reloadable(key) && !is_rewritten(key));
         Ok((config, report))
+    }
+
+    /// The new warnings, and all about rates and blocks. A start ignores unknown keys and some invalid values, as Java
+    /// does. Here a new one is an error, because a typing error would remove a limit.
+    fn warnings(&self, config: &Config, is_forced: bool) -> Result<Vec<String>, ConfigError> {
+        let old_notes = BTreeSet::from_iter(self.latest.more.notes.iter().map(|note| (&note.key, &note.text)));
+        let old_lines = lines(&self.latest);
+        let added = config.properties().entries.into_iter().filter(|line| !old_lines.contains_key(&line.key));
+        let added = BTreeSet::from_iter(added.map(|line| Some(line.line)));
+
+        let mut warnings = Vec::new();
+        for note in config.more.notes.iter().filter(|note| note.loudness >= Loudness::Warn) {
+            let error = |why: &str| ConfigError { key: note.key.clone(), line: note.line, ..ConfigError::new(why) };
+            let is_added = added.contains(&note.line);
+            if is_added && note.text.starts_with(NOT_KNOWN) && !is_forced {
+                return Err(error(&format!("{} (correct the line, or use --force)", note.text)));
+            }
+
+            let is_of_list = note.key.as_deref().is_some_and(|key| LISTS.contains(&key));
+            if is_added || is_of_list || !old_notes.contains(&(&note.key, &note.text)) {
+                if let Some(why) = note.text.strip_suffix(DEFAULT_IS_USED) {
+                    return Err(error(why));
+                }
+                warnings.push(note.to_string());
+            }
+        }
+        Ok(warnings)
     }
 
     /// The result of [`ConfigFile::read`] has been applied.
@@ -133,8 +175,23 @@ fn has_effect(key: &str) -> bool {
 }
 
 fn lines(config: &Config) -> BTreeMap<String, String> {
-    let properties = config.more.text.as_ref().and_then(|text| Properties::parse(text.expose().as_bytes()).ok());
-    properties.unwrap_or_default().entries.into_iter().map(|line| (line.key, line.value)).collect()
+    config.properties().entries.into_iter().map(|line| (line.key, line.value)).collect()
+}
+
+/// The last line of a file that seems to be partly written. An edit can cause any one of the signs, so it takes two.
+fn cut_line(old: &Config, new: &Config) -> Option<usize> {
+    let ends_line =
+        |config: &Config| config.more.text.as_ref().is_some_and(|text| text.expose().ends_with(['\n', '\r']));
+    let last = new.properties().entries.pop().filter(|_| !ends_line(new))?;
+    let before = old.properties();
+
+    let has_lost_line_end = ends_line(old);
+    let has_lost_last_key = before.entries.last().is_some_and(|line| !lines(new).contains_key(&line.key));
+    let is_shortened =
+        before.get(&last.key).is_some_and(|line| line.value != last.value && line.value.starts_with(&last.value));
+
+    let signs = [has_lost_line_end, has_lost_last_key, is_shortened];
+    (signs.into_iter().filter(|sign| *sign).count() >= 2).then_some(last.line)
 }
 
 fn changes(old: &Config, new: &Config, is_wanted: impl Fn(&str) -> bool) -> Vec<Change> {
@@ -144,13 +201,19 @@ fn changes(old: &Config, new: &Config, is_wanted: impl Fn(&str) -> bool) -> Vec<
     let change = |key: &String| {
         let entry = Entry::find(key);
         let effective = |config| entry.map(|entry| (entry.text)(config)).unwrap_or_default();
-        let values =
-            versions.each_ref().map(|(config, lines)| lines.get(key).cloned().unwrap_or_else(|| effective(config)));
+        let is_secret = entry.is_some_and(|entry| entry.key.reading == Reading::Secret);
+        // What applies may differ from the text, as for an octal number. The field of the interval is rounded.
+        let is_field_exact = entry.is_some_and(|entry| entry.key.is_reloadable())
+            && !is_secret
+            && key != name::autopurge_purge_interval_hours;
+
+        let values = versions.each_ref().map(|(config, lines)| {
+            lines.get(key).filter(|_| !is_field_exact).cloned().unwrap_or_else(|| effective(config))
+        });
         if values[0] == values[1] {
             return None;
         }
 
-        let is_secret = entry.is_some_and(|entry| entry.key.reading == Reading::Secret);
         let [from, to] = if is_secret { [old, new].map(effective) } else { values };
         Some(Change { key: key.clone(), from, to })
     };
@@ -186,7 +249,7 @@ mod tests {
         write(before);
         let running = Config::load(&path, &system).unwrap();
         write(after);
-        ConfigFile::new(&running, &system).read().map(|(new, report)| (running.reloaded_from(&new), report))
+        ConfigFile::new(&running, &system).read(false).map(|(new, report)| (running.reloaded_from(&new), report))
     }
 
     fn shown(changes: &[Change]) -> Vec<String> {
@@ -212,10 +275,41 @@ mod tests {
 
     #[test]
     fn a_new_mistake_names_its_line_and_an_old_one_is_no_obstacle() {
-        for line in ["memoryBudgetInMb=6O", "maxClientCnxns=many", "requestRate.prefixes=/a", "blockedClients=bob"] {
+        for line in
+            ["memoryBudgetInMb=6O", "maxClientCnxns=many", "requestRate.prefixes=/a", "blockedClients=bob", "maxCnxn=5"]
+        {
             assert_eq!(reload("", line).unwrap_err().line, Some(2), "{line}");
         }
         assert_eq!(reload("memoryBudgetInMb=6O", "maxCnxns=5\nmemoryBudgetInMb=6O").unwrap().0.max_cnxns, 5);
-        assert_eq!(reload("", "maxCnxn=5").unwrap().1.warnings.len(), 1);
+        assert_eq!(reload("maxCnxn=5", "maxCnxns=5\nmaxCnxn=6").unwrap().0.max_cnxns, 5);
+        assert_eq!(reload("hush", "hush\nother").unwrap_err().line, Some(3));
+    }
+
+    #[test]
+    fn a_file_that_is_cut_within_a_line_is_refused_and_an_edit_is_not() {
+        let whole = "memoryBudgetInMb=4096\n# limits\nmaxCnxns=500\n";
+        for cut in (1..whole.len() - 1).map(|end| &whole[..end]).filter(|cut| !cut.ends_with('\n')) {
+            assert!(reload(whole, cut).is_err(), "{cut}");
+        }
+
+        for (before, after) in [
+            (whole, whole.trim_end()),
+            (whole, "memoryBudgetInMb=4\n"),
+            (whole, "maxCnxns=7"),
+            ("maxCnxns=500", "maxCnxns=50"),
+            (whole.trim_end(), "memoryBudgetInMb=4096"),
+        ] {
+            assert!(reload(before, after).is_ok(), "{after}");
+        }
+    }
+
+    #[test]
+    fn the_report_has_the_values_that_apply_and_repeats_useless_entries() {
+        let before = "requestRate.prefixes=/a/*=1,/b=2";
+        let after = "requestRate.prefixes=/a/*=1, /b=2\nmemoryBudgetInMb=0100\nautopurge.snapRetainCount=1";
+        let (_, report) = reload(before, after).unwrap();
+
+        assert_eq!(shown(&report.changed), ["memoryBudgetInMb 0 64"]);
+        assert_eq!(report.warnings.len(), 2);
     }
 }

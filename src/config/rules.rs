@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use super::client_limits::is_subtree;
 use super::dynamic::NEXT;
 use super::error::{ConfigError, ExitCode, Loudness, Note};
 use super::families::{AUTH_PROVIDER, SERVER};
@@ -15,8 +16,6 @@ use super::servers::{ClientAddress, Ensemble};
 use super::table::{Config, name};
 use super::text::normalize;
 use super::value::{PeerType, exit_unresolved, resolve, shown, whole_number};
-use crate::policy::guard::ClientPattern;
-use crate::wire::proto::path;
 
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
@@ -34,13 +33,6 @@ pub fn scheme_of_class(class: &str) -> Option<&'static str> {
         "KeyAuthenticationProvider" => Some("key"),
         _ => None,
     }
-}
-
-/// `name=requestsPerSecond`; a name may hold further equals signs.
-fn rate(entry: &str) -> Option<(String, u32)> {
-    let (name, rate) = entry.rsplit_once('=')?;
-    let rate = rate.trim().parse().ok().filter(|rate| *rate > 0)?;
-    Some((name.trim().to_owned(), rate))
 }
 
 impl Config {
@@ -143,8 +135,7 @@ impl Config {
     pub(super) fn finish(&mut self) -> Result<(), ConfigError> {
         self.check_directories_and_ports()?;
         self.derive_times()?;
-        self.check_rates()?;
-        ClientPattern::parse_list(&self.blocked_clients()).map_err(|why| self.key_error(name::blocked_clients, why))?;
+        self.check_linearizable_prefixes()?;
         self.more.my_id = match read_my_id(&self.data_dir) {
             // Debian's package installs a myid with placeholder text, which standalone servers before 3.5 never read.
             Err(error) if self.more.ensemble.members.is_empty() => {
@@ -159,17 +150,18 @@ impl Config {
         self.reconcile_secure_client_address()?;
         self.reconcile_port_unification();
         self.check_auth()?;
+        self.check_client_limits()?;
         self.reconcile_peer_type();
         self.check_quorum()
     }
 
     /// Builds an error that includes the line of `key`.
-    fn key_error(&self, key: &str, why: impl Into<String>) -> ConfigError {
-        let line = match self.more.origins.get(key) {
-            Some(super::load::Origin::Line(line)) => Some(*line),
-            _ => None,
-        };
-        ConfigError::key(key, why).at_line(line)
+    pub(super) fn key_error(&self, key: &str, why: impl Into<String>) -> ConfigError {
+        ConfigError::key(key, why).at_line(self.line_of(key))
+    }
+
+    pub(super) fn line_of(&self, key: &str) -> Option<usize> {
+        self.more.origins.get(key)?.line()
     }
 
     /// Builds the error for a required key that is unset. Points out a key that differs only in case.
@@ -183,46 +175,14 @@ impl Config {
         }
     }
 
-    fn check_rates(&self) -> Result<(), ConfigError> {
-        let keys = [
-            (name::request_rate_identities, &self.request_rate_identities),
-            (name::request_rate_prefixes, &self.request_rate_prefixes),
-        ];
-        for (key, entries) in keys {
-            for entry in entries {
-                rate(entry).ok_or_else(|| {
-                    self.key_error(key, format!("{entry:?} is not of the form name=requestsPerSecond"))
-                })?;
-            }
-        }
-        // Another separator or a wildcard makes a valid path, which would silently cover nothing.
-        let is_path = |prefix: &&String| {
-            let is_valid = path::is_valid(prefix)
-                || prefix.strip_suffix('/').is_some_and(|rest| rest != "/" && path::is_valid(rest));
-            is_valid && !prefix.contains(" /") && !prefix.contains(";/") && !prefix.ends_with('*')
-        };
-        if let Some(prefix) = self.linearizable_reads_prefixes().iter().find(|prefix| !is_path(prefix)) {
+    fn check_linearizable_prefixes(&self) -> Result<(), ConfigError> {
+        if let Some(prefix) = self.linearizable_reads_prefixes().iter().find(|prefix| !is_subtree(prefix)) {
             let why = format!(
                 "{prefix:?} is not a znode path, such as /locks; separate paths by commas, and use no wildcards"
             );
             return Err(self.key_error(name::linearizable_reads_prefixes, why));
         }
-        match self.request_rate_prefixes.iter().find(|entry| !entry.starts_with('/')) {
-            Some(entry) => {
-                Err(self.key_error(name::request_rate_prefixes, format!("{entry:?} does not begin with a path")))
-            }
-            None => Ok(()),
-        }
-    }
-
-    /// Returns the entries of `requestRate.identities`: each identity with its limit in requests per second.
-    pub fn identity_rates(&self) -> impl Iterator<Item = (String, u32)> {
-        self.request_rate_identities.iter().filter_map(|entry| rate(entry))
-    }
-
-    /// Returns the entries of `requestRate.prefixes`: each subtree with its limit in requests per second.
-    pub fn prefix_rates(&self) -> impl Iterator<Item = (String, u32)> {
-        self.request_rate_prefixes.iter().filter_map(|entry| rate(entry))
+        Ok(())
     }
 
     fn check_directories_and_ports(&mut self) -> Result<(), ConfigError> {

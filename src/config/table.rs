@@ -107,10 +107,10 @@ super::tls_table::with_tls_keys! { [
     disk_reserve_mb: i64 = Key::prop("diskReserveInMb", IntOrDefault, "0", Now),
         "Free disk space in MB below which writes that add data are rejected; 0 disables the check.";
     request_rate_per_identity: i32 = Key::prop("requestRate.perIdentity", IntOrDefault, "0", Now),
-        "Maximum requests per second for each certificate or Kerberos identity, and for each IP address otherwise; 0 \
+        "Maximum requests per second for each certificate or SASL identity, and for each IP address otherwise; 0 \
          means unlimited.";
     request_rate_identities: Vec<String> = Key::prop("requestRate.identities", List, "", Now).otherwise("none"),
-        "Rate limits for single identities, such as digest:bob=100 or ip:10.0.0.1=50. They override \
+        "Rate limits for addresses, networks and identities, such as 10.0.0.7=50 or sasl:bob=100. They override \
          requestRate.perIdentity.";
     request_rate_prefixes: Vec<String> = Key::prop("requestRate.prefixes", List, "", Now).otherwise("none"),
         "Rate limits for subtrees, such as /app=1000. A request counts towards the longest matching path.";

@@ -140,6 +140,12 @@ impl<R: BufRead> Read for Utf8<R> {
     }
 }
 
+/// Word processors and web pages substitute these for straight quotes. Java treats them as part of the value.
+pub(crate) fn has_typographic_quotes(value: &str) -> bool {
+    const QUOTES: [char; 8] = ['“', '”', '„', '‘', '’', '‚', '«', '»'];
+    value.starts_with(QUOTES) && value.ends_with(QUOTES)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,6 +2,7 @@
 //! manager needs neither the admin port nor a password. Unlike a signal, it returns the result.
 
 use super::platform;
+use crate::config::ReloadMode;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
@@ -14,8 +15,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-fn address(pid: u32) -> io::Result<SocketAddr> {
-    named_address(pid, "reload")
+/// Dry runs have their own address, because release 1.1.0 takes any request for a real reload.
+fn address(pid: u32, is_dry_run: bool) -> io::Result<SocketAddr> {
+    named_address(pid, if is_dry_run { "dry-run" } else { "reload" })
 }
 
 /// An abstract address, which leaves no file behind.
@@ -27,10 +29,24 @@ pub(super) fn named_address(pid: u32, name: &str) -> io::Result<SocketAddr> {
     }
 }
 
-/// Binds the socket, and returns the task that serves root and this process's user. `reload` gets the user id, and
-/// whether the reload is forced.
-pub(crate) fn listen(reload: impl Fn(u32, bool) -> String) -> io::Result<impl Future<Output = io::Result<()>>> {
-    let listener = UnixListener::bind_addr(&address(std::process::id())?)?;
+/// Binds the sockets, and returns the task that serves root and this process's user. `reload` gets the user id.
+pub(crate) fn listen(
+    reload: impl Fn(u32, ReloadMode) -> String + Clone,
+) -> io::Result<impl Future<Output = io::Result<()>>> {
+    let [real, dry] = [false, true].map(|is_dry_run| {
+        let reload = reload.clone();
+        listen_at(is_dry_run, move |user, is_forced| reload(user, ReloadMode { is_forced, is_dry_run }))
+    });
+    let real = real?;
+    let dry = dry?;
+    Ok(async move { tokio::try_join!(real, dry).map(drop) })
+}
+
+fn listen_at(
+    is_dry_run: bool,
+    reload: impl Fn(u32, bool) -> String,
+) -> io::Result<impl Future<Output = io::Result<()>>> {
+    let listener = UnixListener::bind_addr(&address(std::process::id(), is_dry_run)?)?;
     listener.set_nonblocking(true)?;
 
     Ok(async move {
@@ -57,8 +73,8 @@ async fn answer(mut caller: tokio::net::UnixStream, reload: &impl Fn(u32, bool) 
 }
 
 /// Asks the server with this process id to reload, and returns its response.
-pub(crate) fn request(pid: u32, is_forced: bool) -> io::Result<String> {
-    let server = UnixStream::connect_addr(&address(pid)?)?;
+pub(crate) fn request(pid: u32, ReloadMode { is_forced, is_dry_run }: ReloadMode) -> io::Result<String> {
+    let server = UnixStream::connect_addr(&address(pid, is_dry_run)?)?;
     server.set_nonblocking(true)?;
 
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {

@@ -1,5 +1,7 @@
 //! Loads one section of the JAAS file (`java.security.auth.login.config`). The syntax is in `config::jaas`.
 
+use crate::config::jaas::SyntaxError;
+use crate::config::text::has_typographic_quotes;
 use crate::config::{Config, LoginModule, Secret, jaas, text};
 use crate::telemetry::admin::environment::{Environment, NOTHING};
 use std::path::PathBuf;
@@ -22,11 +24,25 @@ pub(crate) fn file(config: &Config) -> Option<PathBuf> {
 
 /// The modules of a section; `None` without a file, or without the section in it.
 pub(crate) fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginModule>>, String> {
+    let mut warnings = Vec::new();
+    let modules = section_with_warnings(config, name, &mut warnings);
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    modules
+}
+
+/// Like [`section`], but logs nothing.
+pub(crate) fn section_with_warnings(
+    config: &Config,
+    name: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Vec<LoginModule>>, String> {
     let Some(file) = file(config) else { return Ok(None) };
     let invalid = |why: String| format!("the JAAS file {}: {why}", file.display());
     let text = text::read(&file).map_err(|error| invalid(error.to_string()))?;
-    let mut sections = jaas::parse(&text).map_err(|line| {
-        invalid(format!("syntax error in the section that begins on line {line}; expected `Name {{ Module required name=\"value\"; }};`"))
+    let mut sections = jaas::parse_explained(&text).map_err(|SyntaxError { section_line, line, expected }| {
+        invalid(format!(
+            "syntax error on line {line}, in the section that begins on line {section_line}: expected {expected}"
+        ))
     })?;
     let Some(mut modules) = sections.remove(name) else { return Ok(None) };
     // The properties that a JVM predefines, such as `user.home` and `java.io.tmpdir`.
@@ -37,11 +53,13 @@ pub(crate) fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginMod
         given.or_else(|| predefined(name).map(|(_, value)| value.as_str()))
     };
     for (option, value) in modules.iter_mut().flat_map(|module| &mut module.options) {
-        if has_typographic_quotes(value) {
-            tracing::warn!(?file, option, "the typographic quotes are part of the value; replace them with \"");
-        }
+        let of_option = |why: &str| invalid(format!("section {name}, option {}: {why}", option.escape_debug()));
+        warnings.extend(mistake(value).map(of_option));
+
         *value = jaas::expand(value, property).map_err(|named| {
-            invalid(format!("cannot expand {named}: the system property is empty or not set (-Dname=value)"))
+            let is_public = ["keyTab", "principal", "ticketCache", "username"].contains(&option.as_str());
+            let named = if is_public { &named } else { "its ${...}" };
+            of_option(&format!("cannot expand {named}: the system property is empty or not set (-Dname=value)"))
         })?;
     }
     // Apache ZooKeeper reads names and passwords from the options of any module, such as Kafka's PlainLoginModule.
@@ -56,9 +74,15 @@ pub(crate) fn section(config: &Config, name: &str) -> Result<Option<Vec<LoginMod
     }
 }
 
-/// Word processors and web pages substitute these for straight quotes. Java treats them as part of the value.
-fn has_typographic_quotes(value: &str) -> bool {
-    value.starts_with(['“', '”', '„', '‘']) && value.ends_with(['”', '“', '’'])
+/// Why a value is probably not what was meant.
+fn mistake(value: &str) -> Option<&'static str> {
+    if has_typographic_quotes(value) {
+        Some("the typographic quotes are part of the value; replace them with \"")
+    } else if value.contains(char::is_control) {
+        Some("a line break or control character is part of the value; keep it on one line, and double each backslash")
+    } else {
+        None
+    }
 }
 
 /// The Kerberos module of a section.

@@ -168,7 +168,8 @@ mod tests {
             section(&config, "Server").map(|modules| users(modules.unwrap())["bob"].clone())
         };
         assert_eq!(users_with(&[("bob.password", "hush")]).unwrap(), "hush");
-        assert!(users_with(&[]).unwrap_err().to_string().contains("${bob.password}"));
+        let error = users_with(&[]).unwrap_err().to_string();
+        assert!(error.contains("option user_bob") && !error.contains("bob.password"), "{error}");
     }
 
     #[test]

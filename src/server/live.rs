@@ -2,7 +2,7 @@
 //! it needs, and only if all succeed do they switch. So a bad file changes nothing. Must not depend on any part.
 
 use super::locked;
-use crate::config::{Change, Config, ConfigFile, ReloadReport};
+use crate::config::{Change, Config, ConfigFile, ReloadMode, ReloadReport};
 use std::sync::{Arc, Mutex, Weak};
 
 /// A reload in its first phase.
@@ -26,6 +26,11 @@ impl Reload {
 pub(super) trait Part: Send + Sync {
     /// May block, and must change nothing.
     fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String>;
+
+    /// The files that have changed since the last reload, and that this part has taken by itself or is about to take.
+    fn taken_without_reload(&self, _config: &Config) -> Vec<String> {
+        Vec::new()
+    }
 
     /// For `oxkeeper status`: a sentence without its subject, which names no host and no file.
     fn warning(&self) -> Option<String> {
@@ -69,12 +74,13 @@ impl Live {
     }
 
     /// Blocks until the new configuration applies, and logs the result.
-    pub fn reload(&self, is_forced: bool) -> Result<ReloadReport, String> {
-        let report = self.try_reload(is_forced).map_err(|why| {
-            tracing::warn!(why, "cannot reload the configuration; nothing was changed");
-            format!("{why}; nothing was changed")
-        })?;
+    pub fn reload(&self, mode: ReloadMode) -> Result<ReloadReport, String> {
+        let result = self.try_reload(mode).map_err(|why| format!("{why}; {}", self.state_after_refusal()));
+        if mode.is_dry_run {
+            return result;
+        }
 
+        let report = result.inspect_err(|why| tracing::warn!(why, "cannot reload the configuration"))?;
         for Change { key, from, to } in &report.changed {
             tracing::info!(key, from, to, "changed a setting");
         }
@@ -86,15 +92,30 @@ impl Live {
         Ok(report)
     }
 
-    fn try_reload(&self, is_forced: bool) -> Result<ReloadReport, String> {
+    fn state_after_refusal(&self) -> String {
+        let config = self.config();
+        let taken = Vec::from_iter(self.parts().iter().flat_map(|part| part.taken_without_reload(&config)));
+        if taken.is_empty() {
+            return "nothing was changed".into();
+        }
+        format!(
+            "the reload was not applied, but the server takes these changed files without a reload: {}. If they are wrong, restore them now",
+            taken.join(", ")
+        )
+    }
+
+    fn try_reload(&self, ReloadMode { is_forced, is_dry_run }: ReloadMode) -> Result<ReloadReport, String> {
         let mut file = locked(&self.file);
         let file = file.as_mut().ok_or("this server is still starting, or runs inside a program without reloads")?;
-        let (new, report) = file.read().map_err(|error| error.to_string())?;
+        let (new, report) = file.read(is_forced).map_err(|error| error.to_string())?;
 
         let before = self.config();
         let config = Arc::new(before.reloaded_from(&new));
         let mut reload = Reload { before, config, is_forced, report, commits: Vec::new() };
         self.parts().into_iter().try_for_each(|part| part.prepare(&mut reload))?;
+        if is_dry_run {
+            return Ok(reload.report);
+        }
 
         *locked(&self.config) = reload.config;
         reload.commits.into_iter().for_each(|commit| commit());

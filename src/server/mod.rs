@@ -12,6 +12,7 @@ mod dry_run;
 mod full_disk;
 mod guard;
 mod live;
+mod login_files;
 mod net;
 mod pause_monitor;
 mod peers;
@@ -34,7 +35,7 @@ pub use full_disk::wait_for_space;
 pub use guard::ServerGuard;
 pub(crate) use tls::certificate_obstacles;
 
-use crate::config::{Config, ConfigFile, SystemProperties};
+use crate::config::{Config, ConfigFile, ReloadMode, SystemProperties};
 use crate::disk::{Dirs, StoreError, owner};
 use crate::os::clock::Clock;
 use crate::os::locked;
@@ -205,11 +206,11 @@ impl Server {
         let live = self.started.live.clone();
         live.enable(ConfigFile::new(config, system));
 
-        let reload = move |user, is_forced: bool| {
+        let reload = move |user, mode: ReloadMode| {
             let caller = format!("uid:{user}");
-            let arguments = is_forced.then_some("force=true");
+            let arguments = mode.query();
             tracing::info!(target: CALLERS, command = "reload", arguments, caller, "running an admin command");
-            live.reload(is_forced).map_or_else(|why| json!({ "error": why }), |report| json!(report)).to_string()
+            live.reload(mode).map_or_else(|why| json!({ "error": why }), |report| json!(report)).to_string()
         };
 
         let _entered = self.group.enter();

@@ -76,6 +76,25 @@ class Certificates(Scenario):
         await self.start_with_tls()
         await self.refuse_mistakes()
 
+    async def test_a_refused_reload_names_the_stores_that_the_client_port_takes(self) -> None:
+        store = self.directory / "clients.pem"
+        self.certify("old")
+        replace(store, self.issue("old"))
+        await self.start([under_test()], {"client.portUnification": "true", "ssl.keyStore.location": store,
+                                          "ssl.trustStore.location": store})
+        reload = ("reload", "--pid", self.members[1].process.pid)
+
+        configure(self.members[1], {"maxCnxns": "many"})
+        self.assertIn("nothing was changed", await self.run_tool(*reload, code=1))
+        replace(store, self.issue("old"))
+        for _ in range(2):
+            self.assertIn("without a reload: the TLS stores", await self.run_tool(*reload, code=1))
+            await self.await_log(1, "reloaded the key store")
+
+        configure(self.members[1], {"maxCnxns": None})
+        self.assertIn("reloaded the TLS stores", await self.run_tool(*reload))
+        self.assertIn("nothing has changed", await self.run_tool(*reload))
+
     async def test_java_members_are_asked_too(self) -> None:
         await self.start_with_tls([under_test(), java(), java()])
         await self.refuse_mistakes()

@@ -50,6 +50,34 @@ class Reload(Scenario):
         with self.assertRaises(OSError):
             await self.connect(1)
 
+    async def test_a_dry_run_reports_what_the_reload_does_and_applies_nothing(self) -> None:
+        await self.start([under_test()])
+        client = await self.connect(1)
+        by_pid = ("reload", "--pid", self.members[1].process.pid)
+        configure(self.members[1], {"memoryBudgetInMb": 1, "tickTime": 500, "requestRate.prefixes": "/a/*=5", "maxClientCnxn": 5})
+
+        for flags in ((), ("--dry-run",)):
+            self.assertIn("did you mean maxClientCnxns", await self.run_tool(*by_pid, *flags, code=1))
+        self.assertIn("would change memoryBudgetInMb", await self.run_tool(*by_pid, "--dry-run", "--force"))
+        preview = await self.ask("reload", "--dry-run", "--force")
+        self.assertRegex(str(preview), "limits no subtree.*reached already")
+        self.assertTrue(await can_create(client))
+
+        self.assertEqual(await self.ask("reload", "--force"), {**preview, "dry_run": False})
+        self.assertFalse(await can_create(client))
+
+    async def test_mistakes_in_passwords_are_reported_without_the_passwords(self) -> None:
+        jaas = self.directory / "jaas.conf"
+        replace(jaas, f'Server {{ {MODULE} user_app="old"; }};')
+        await self.start([Program(under_test().command, (f"-Djava.security.auth.login.config={jaas}",))])
+
+        for value, code, expected in (("“hush”", 0, "typographic"), ('"a\nhush"', 0, "line break"), ('"a${hush}"', 1, "user_app"),
+                                      ("a\nhush", 1, "on line 2")):
+            replace(jaas, f"Server {{ {MODULE} user_app={value}; }};")
+            said = await self.run_tool("reload", "--pid", self.members[1].process.pid, code=code)
+            self.assertIn(expected, said)
+            self.assertNotIn("hush", said + self.members[1].log.read_text())
+
     async def test_a_truncated_super_digest_is_refused_unless_it_is_already_in_use(self) -> None:
         key, whole = "DigestAuthenticationProvider.superDigest", "super:lK75jTNcA+U9vtVEw5vB51mj/w4="
         await self.start([under_test()], {key: whole[:-4]})

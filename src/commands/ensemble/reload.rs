@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::admin::{control_url, named_urls, send};
-use super::{Common, Failure, Outcome, Output, Target, invalid, refused};
+use super::{Common, Failure, INVALID, Outcome, Output, Target, invalid, refused};
 use crate::commands::http::AdminUrl;
-use crate::config::{Change, ReloadReport};
+use crate::config::{Change, ReloadMode, ReloadReport};
 use crate::os::reload_socket;
 use crate::wire::printable::escape;
 
@@ -20,23 +20,35 @@ pub(crate) struct Args {
     /// Reload this process on this host, as root or as its user. It needs no admin port and no password
     #[arg(long, conflicts_with_all = ["all", "admin", "server", "auth", "client_configuration", "response_timeout"])]
     pid: Option<u32>,
-    /// Take certificates and quorum logins even if the other members would refuse them
+    /// Also take unknown keys, a file that seems cut off, and certificates and quorum logins that the other members would refuse
     #[arg(long)]
     force: bool,
+    /// Have the servers check their files and print what would change, without applying it
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     common: Common,
 }
 
+impl Args {
+    fn mode(&self) -> ReloadMode {
+        ReloadMode { is_forced: self.force, is_dry_run: self.dry_run }
+    }
+}
+
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
     match args.pid {
-        Some(pid) => args.common.print(out, outcome(vec![(format!("process {pid}"), by_pid(pid, args.force))])),
+        Some(pid) => args.common.print(out, outcome(args, vec![(format!("process {pid}"), by_pid(pid, args.mode()))])),
         None => args.common.run(out, |target| by_admin_port(args, target)),
     }
 }
 
-fn by_pid(pid: u32, is_forced: bool) -> Result<Value, Failure> {
-    let response = reload_socket::request(pid, is_forced).and_then(|text| Ok(serde_json::from_str::<Value>(&text)?));
+fn by_pid(pid: u32, mode: ReloadMode) -> Result<Value, Failure> {
+    let response = reload_socket::request(pid, mode).and_then(|text| Ok(serde_json::from_str::<Value>(&text)?));
     let fields = response.map_err(|error| {
+        if error.kind() == std::io::ErrorKind::TimedOut && !mode.is_dry_run {
+            return invalid(format!("no response from process {pid} in time. It may still reload; see its log"));
+        }
         invalid(format!("no response from process {pid}: {error}. It must be a server of this version that has started, and this user must be root or its user"))
     })?;
 
@@ -47,19 +59,33 @@ fn by_pid(pid: u32, is_forced: bool) -> Result<Value, Failure> {
 }
 
 fn by_admin_port(args: &Args, target: &Target) -> Result<Outcome, Failure> {
-    let reload = |url: &AdminUrl| send(target, url, "POST", if args.force { "reload?force=true" } else { "reload" });
+    let command = args.mode().query().map_or("reload".into(), |query| format!("reload?{query}"));
+    let reload = |url: &AdminUrl| {
+        send(target, url, "POST", &command).map_err(|failure| {
+            match failure.text.ends_with("unexpected parameter dry_run") {
+                true => invalid(format!(
+                    "admin server {}: a dry run needs a later version of Oxkeeper; nothing was changed",
+                    url.server
+                )),
+                false => failure,
+            }
+        })
+    };
 
     if args.all {
         let members = target.admin_status(&[])?.members;
         let of_member = |member| reload(&control_url(member, target).map_err(refused)?);
-        return outcome(members.iter().map(|member| (format!("server.{}", member.id), of_member(member))).collect());
+        return outcome(
+            args,
+            members.iter().map(|member| (format!("server.{}", member.id), of_member(member))).collect(),
+        );
     }
 
     let urls = args.admin.as_ref().map_or_else(|| named_urls(target), |admin| Ok(vec![AdminUrl::parse(admin)]))?;
-    outcome(urls.iter().map(|url| (url.server.clone(), reload(url))).collect())
+    outcome(args, urls.iter().map(|url| (url.server.clone(), reload(url))).collect())
 }
 
-fn outcome(results: Vec<(String, Result<Value, Failure>)>) -> Result<Outcome, Failure> {
+fn outcome(args: &Args, results: Vec<(String, Result<Value, Failure>)>) -> Result<Outcome, Failure> {
     let code = results.iter().any(|(_, result)| result.is_err()).into();
     let is_single = results.len() == 1;
 
@@ -71,30 +97,46 @@ fn outcome(results: Vec<(String, Result<Value, Failure>)>) -> Result<Outcome, Fa
                 (serde_json::from_value(fields).map_err(|error| invalid(format!("{server}: {error}")))?, None)
             }
             Err(failure) if is_single => return Err(failure),
-            Err(failure) => (ReloadReport::default(), Some(failure.text)),
+            Err(failure) => (ReloadReport::default(), Some(failure)),
         };
 
-        let lines = error.as_ref().map_or_else(|| lines(&report), |why| vec![format!("not reloaded: {why}")]);
+        let lines = error
+            .as_ref()
+            .map_or_else(|| lines(&report, args.dry_run), |failure| vec![failure_line(failure, args.dry_run)]);
         text.extend(lines.iter().map(|line| format!("{server}: {}", escape(line))));
 
         let mut fields = json!(report);
         fields["server"] = server.into();
-        fields["error"] = error.into();
+        fields["error"] = error.map(|failure| failure.text).into();
         servers.push(fields);
     }
-    Ok(Outcome { code, text: text.join("\n"), json: json!({ "servers": servers }) })
+    Ok(Outcome { code, text: text.join("\n"), json: json!({ "servers": servers, "dry_run": args.dry_run }) })
 }
 
-fn lines(report: &ReloadReport) -> Vec<String> {
+fn failure_line(failure: &Failure, is_dry_run: bool) -> String {
+    let verdict = match failure.code {
+        // A server whose response is late or lost may have reloaded.
+        INVALID => "no result",
+        _ if is_dry_run => "would not reload",
+        _ => "not reloaded",
+    };
+    format!("{verdict}: {}", failure.text)
+}
+
+fn lines(report: &ReloadReport, is_dry_run: bool) -> Vec<String> {
+    let [changed, reloaded, nothing] = match is_dry_run {
+        true => ["would change", "would reload", "nothing would change"],
+        false => ["changed", "reloaded", "nothing has changed"],
+    };
     let shown = |Change { key, from, to }: &Change| {
         let [from, to] = [from, to].map(|value| if value.is_empty() { "unset" } else { value });
         format!("{key} from {from} to {to}")
     };
 
-    let mut lines = Vec::from_iter(report.changed.iter().map(|change| format!("changed {}", shown(change))));
-    lines.extend(report.reloaded.iter().map(|files| format!("reloaded {files}")));
+    let mut lines = Vec::from_iter(report.changed.iter().map(|change| format!("{changed} {}", shown(change))));
+    lines.extend(report.reloaded.iter().map(|files| format!("{reloaded} {files}")));
     if lines.is_empty() {
-        lines.push("nothing has changed".into());
+        lines.push(nothing.into());
     }
 
     lines.extend(report.needs_restart.iter().map(|change| format!("needs a restart to change {}", shown(change))));

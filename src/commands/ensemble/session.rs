@@ -225,6 +225,9 @@ fn disconnect(census: &mut Census<'_>, id: &str) -> Result<Outcome, Failure> {
 }
 
 fn block(census: &mut Census<'_>, client: &ClientPattern) -> Result<Outcome, Failure> {
+    let warning =
+        client.flaw().map(|why| format!("\nwarning: this probably matches no client: {why}")).unwrap_or_default();
+
     census.count("")?;
     let is_match = |session: &&Session| {
         let address = session.address.as_ref().and_then(|address| address.parse::<std::net::SocketAddr>().ok());
@@ -254,7 +257,7 @@ fn block(census: &mut Census<'_>, client: &ClientPattern) -> Result<Outcome, Fai
     Ok(Outcome {
         code: (!census.left_out.is_empty()).into(),
         text: format!(
-            "blocked {client}; connections closed: {connections}. To outlast a restart, add it to blockedClients"
+            "blocked {client}; connections closed: {connections}. To outlast a restart, add it to blockedClients{warning}"
         ),
         json: json!({"blocked": client, "connections": connections}),
     })

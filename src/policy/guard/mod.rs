@@ -6,10 +6,13 @@
 
 mod budget;
 mod client_pattern;
+mod client_rates;
 mod hits;
 mod rate;
+mod subject;
 
 pub use budget::{Budget, Budgets, Shortage, Usage, grows};
 pub(crate) use client_pattern::ClientPattern;
+pub(crate) use client_rates::ClientRates;
 pub(crate) use hits::{ACTIVE_MS, Limit, LimitHits};
 pub use rate::{PrefixRates, Rate, Rates};

@@ -3,17 +3,20 @@
 use super::{Krb5Conf, without_file_type};
 use crate::config::{LoginModule, text};
 use crate::security::kerberos::protocol::Key;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+
+/// The inode, the size and the time of the last change. A copy can preserve the modification time, but not this one.
+type Stamp = (u64, u64, i64, i64);
 
 /// A keytab. It is reloaded when the file changes, so rotating a service's keys needs no restart.
 pub(crate) struct Keytab {
     pub path: PathBuf,
     /// The principal whose keys are used.
     pub principal: String,
-    /// The file's modification time and keys at the last load.
-    read: Mutex<Option<(SystemTime, Arc<[Key]>)>>,
+    /// The file's stamp and keys at the last load.
+    read: Mutex<Option<(Stamp, Arc<[Key]>)>>,
 }
 
 impl Keytab {
@@ -37,7 +40,8 @@ impl Keytab {
 
     fn load(&self) -> Result<Arc<[Key]>, String> {
         let unreadable = |error: std::io::Error| format!("cannot read the keytab {}: {error}", self.path.display());
-        let changed = std::fs::metadata(&self.path).and_then(|file| file.modified()).map_err(unreadable)?;
+        let file = std::fs::metadata(&self.path).map_err(unreadable)?;
+        let changed = (file.ino(), file.len(), file.ctime(), file.ctime_nsec());
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, keys)) = read.as_ref().filter(|(at, _)| *at == changed) {
             return Ok(keys.clone());

@@ -6,7 +6,7 @@ use crate::disk::procedures::free_superseded;
 use crate::disk::{Dirs, Disk, RealDisk};
 use crate::os::clock::Clock;
 use crate::os::platform;
-use crate::policy::guard::{Budget, Budgets, Rate, Rates, Shortage, Usage};
+use crate::policy::guard::{Budget, Budgets, ClientRates, Rate, Rates, Shortage, Usage};
 use crate::server::driver::Driver;
 use crate::server::live::{Part, Reload};
 use crate::server::threads::{disk_thread, sleep};
@@ -36,6 +36,15 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
     Ok(driver.budget.clone())
 }
 
+fn budgets(config: &Config) -> Budgets {
+    let bytes = |mb: i64| u64::try_from(mb).unwrap_or(0).saturating_mul(1 << 20);
+    Budgets {
+        memory: bytes(config.memory_budget_mb),
+        disk: bytes(config.disk_budget_mb),
+        reserve: bytes(config.disk_reserve_mb),
+    }
+}
+
 struct Meter {
     driver: Arc<Driver>,
     dirs: Dirs,
@@ -45,12 +54,7 @@ struct Meter {
 impl Meter {
     /// The limits apply to the next request.
     fn set_limits(&self, config: &Config) {
-        let bytes = |mb: i64| u64::try_from(mb).unwrap_or(0).saturating_mul(1 << 20);
-        let limits = Budgets {
-            memory: bytes(config.memory_budget_mb),
-            disk: bytes(config.disk_budget_mb),
-            reserve: bytes(config.disk_reserve_mb),
-        };
+        let limits = budgets(config);
         if limits == self.driver.budget.limits() {
             return;
         }
@@ -89,6 +93,18 @@ impl Meter {
 
 impl Part for Meter {
     fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
+        let limits = budgets(&reload.config);
+        if limits != budgets(&reload.before) {
+            let vacant = self.driver.tree.read(Tree::free_bytes) as u64;
+            let usage = Latest::default().measure(&self.dirs, vacant, limits.disk > 0).usage();
+            for shortage in Budget::new(limits).measured(&usage).0 {
+                reload
+                    .report
+                    .warnings
+                    .push(format!("{} is reached already, so it refuses writes that add data", shortage.key()));
+            }
+        }
+
         let config = reload.config.clone();
         reload.on_commit(move || self.set_limits(&config));
         Ok(())
@@ -117,15 +133,14 @@ impl Latest {
             free: free.or(self.free),
         }
     }
+
+    fn usage(self) -> Usage {
+        Usage { memory: self.memory.unwrap_or(0), disk: self.disk.unwrap_or(0), free: self.free.unwrap_or(u64::MAX) }
+    }
 }
 
 fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
-    let usage = Usage {
-        memory: latest.memory.unwrap_or(0),
-        disk: latest.disk.unwrap_or(0),
-        free: latest.free.unwrap_or(u64::MAX),
-    };
-    let (began, ended) = budget.measured(&usage);
+    let (began, ended) = budget.measured(&latest.usage());
     // Repeated at every measurement, because a SNAP sync during the shortage supersedes more files.
     if budget.lacks_disk() {
         free_superseded(&RealDisk, dirs);
@@ -177,7 +192,7 @@ fn spare() -> u64 {
 
 /// The configured rate limits for identities, or `None` if there are none.
 pub fn rates(config: &Config, clock: Clock) -> Option<Arc<dyn Rates>> {
-    let own: HashMap<String, u32> = config.identity_rates().collect();
+    let own = ClientRates::new(config.identity_rates());
     let default = u32::try_from(config.request_rate_per_identity).ok().filter(|rate| *rate > 0);
     if own.is_empty() && default.is_none() {
         return None;
@@ -189,7 +204,7 @@ pub fn rates(config: &Config, clock: Clock) -> Option<Arc<dyn Rates>> {
 /// authenticates, not for each request.
 #[derive(Debug)]
 struct Registry {
-    own: HashMap<String, u32>,
+    own: ClientRates,
     default: Option<u32>,
     clock: Clock,
     buckets: Mutex<HashMap<String, Arc<Rate>>>,
@@ -198,18 +213,29 @@ struct Registry {
 /// Unused buckets are removed only when the registry holds at least this many.
 const BUCKETS_MIN: usize = 1024;
 
-impl Rates for Registry {
-    fn of(&self, address: &str, identities: &[String]) -> Option<Arc<Rate>> {
+impl Registry {
+    /// The name of a connection's bucket, and its rate.
+    fn limit(&self, address: &str, identities: &[String]) -> Option<(String, u32)> {
         // Any client can claim any digest user name, with a password of its choice. So a digest name with a configured
         // rate gets a separate bucket for each IP address, and other digest names are ignored.
         let is_digest = |name: &str| name == "digest" || name.starts_with("digest:");
-        let known = identities.iter().find(|name| self.own.contains_key(*name));
-        let (name, identity) = match known.or_else(|| identities.iter().find(|name| !is_digest(name))) {
-            Some(name) if is_digest(name) => (name.as_str(), format!("{name} {address}")),
-            Some(name) => (name.as_str(), name.clone()),
-            None => (address, address.to_owned()),
-        };
-        let per_second = self.own.get(name).copied().or(self.default)?;
+        if let Some((name, rate)) = identities.iter().find_map(|name| Some((name, self.own.of_identity(name)?))) {
+            return Some((if is_digest(name) { format!("{name} {address}") } else { name.clone() }, rate));
+        }
+
+        if let Some(rate) = address.strip_prefix("ip:").and_then(|ip| self.own.of_address(ip.parse().ok()?)) {
+            return Some((address.to_owned(), rate));
+        }
+
+        let name = identities.iter().map(String::as_str).find(|name| !is_digest(name)).unwrap_or(address);
+        Some((name.to_owned(), self.default?))
+    }
+}
+
+impl Rates for Registry {
+    fn of(&self, address: &str, identities: &[String]) -> Option<Arc<Rate>> {
+        let (identity, per_second) = self.limit(address, identities)?;
+
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(bucket) = buckets.get(&identity) {
             return Some(bucket.clone());
@@ -231,7 +257,8 @@ mod tests {
     use crate::wire::proto::Zxid;
 
     fn registry(default: Option<u32>) -> Registry {
-        let own = [("digest:bob".to_owned(), 2)].into();
+        let entries = [("digest:bob", 2), ("10.9.0.4", 3), ("10.9.0.0/16", 4), ("sasl:app", 5)];
+        let own = ClientRates::new(entries.map(|(name, rate)| (name.to_owned(), rate)));
         Registry { own, default, clock: Clock::default(), buckets: Mutex::default() }
     }
 
@@ -265,6 +292,18 @@ mod tests {
         );
         let bob = bob.unwrap();
         assert!(bob.admits(0) && bob.admits(0) && !bob.admits(0), "two each second");
+    }
+
+    #[test]
+    fn the_most_specific_entry_applies_and_a_login_does_not_escape_its_address() {
+        for (address, name, bucket, rate) in [
+            ("ip:10.9.0.4", "sasl:app", "sasl:app", 5),
+            ("ip:10.9.0.4", "sasl:eve", "ip:10.9.0.4", 3),
+            ("ip:10.9.0.5", "x509:CN=a", "ip:10.9.0.5", 4),
+            (HERE, "sasl:eve", "sasl:eve", 100),
+        ] {
+            assert_eq!(registry(Some(100)).limit(address, &[name.into()]), Some((bucket.into(), rate)));
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::security::{jaas, logins};
 use crate::server::driver::Driver;
 use crate::server::live::{Part, Reload};
 use crate::server::locked;
+use crate::server::login_files::LoginFiles;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ pub(in crate::server) struct ClientSettings {
     current: Mutex<LiveSettings>,
     /// Only for reporting a change.
     jaas_section: Mutex<Option<Vec<LoginModule>>>,
+    /// It takes part in reloads for as long as it lives.
+    _login_files: Arc<LoginFiles>,
 }
 
 fn live_settings(config: &Config, settings: Settings) -> LiveSettings {
@@ -52,6 +55,7 @@ impl ClientSettings {
             driver: driver.clone(),
             current: Mutex::new(live_settings(config, settings)),
             jaas_section: Mutex::new(jaas::section(config, &config.sasl_server_config).unwrap_or_default()),
+            _login_files: LoginFiles::register(&driver.live),
         });
         driver.live.register(&this);
         this

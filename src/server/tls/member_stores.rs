@@ -173,6 +173,10 @@ impl Part for MemberStores {
         })
     }
 
+    fn taken_without_reload(&self, _: &Config) -> Vec<String> {
+        self.stores.taken_by_watch()
+    }
+
     fn warning(&self) -> Option<String> {
         self.stores.refusal()
     }

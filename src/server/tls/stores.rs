@@ -5,7 +5,9 @@ use crate::config::Config;
 use crate::security::tls::{Flaw, Settings};
 use crate::server::live::{Part, Reload};
 use crate::server::locked;
+use crate::server::threads::blocking;
 use rustls::ServerConfig;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -29,6 +31,10 @@ pub(in crate::server) struct Stores<T> {
     loaded: Mutex<Arc<Loaded<T>>>,
     /// The watched files, while they are refused.
     refused: Mutex<Option<Fingerprint>>,
+    /// The files of the start or the last reload. Watched files may have replaced them since.
+    reported: Mutex<Fingerprint>,
+    /// The files are watched, and any valid ones are taken. It orders no other memory access.
+    takes_any: AtomicBool,
 }
 
 /// The stores of a port that only accepts connections.
@@ -40,7 +46,7 @@ pub(super) async fn keep_checking(check: impl Fn() + Send + Sync + 'static) {
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
         let check = check.clone();
-        let _ = tokio::task::spawn_blocking(move || check()).await;
+        let _ = blocking(move || check()).await;
     }
 }
 
@@ -48,7 +54,14 @@ impl<T: Clone + 'static> Stores<T> {
     pub(super) fn new(config: &Config, settings: SettingsOf, build: Build<T>) -> Result<Arc<Self>, Flaw> {
         let fingerprint = settings(config).fingerprint();
         let loaded = Loaded { config: Arc::new(config.clone()), fingerprint, context: build(&settings(config))? };
-        Ok(Arc::new(Stores { settings, build, loaded: Mutex::new(Arc::new(loaded)), refused: Mutex::default() }))
+        Ok(Arc::new(Stores {
+            settings,
+            build,
+            loaded: Mutex::new(Arc::new(loaded)),
+            refused: Mutex::default(),
+            reported: Mutex::new(fingerprint),
+            takes_any: AtomicBool::new(false),
+        }))
     }
 
     pub fn context(&self) -> T {
@@ -101,14 +114,34 @@ impl<T: Clone + 'static> Stores<T> {
         reload: &mut Reload,
         vet: impl FnOnce(&T) -> Result<(), String>,
     ) -> Result<(), String> {
-        if let Some(new) = self.load(&reload.config, vet)? {
-            reload.report.reloaded.push(format!("the TLS stores for {}", (self.settings)(&new.config).peers()));
-            reload.on_commit(move || {
-                *locked(&self.loaded) = new;
-                *locked(&self.refused) = None;
-            });
+        let new = self.load(&reload.config, vet)?;
+        let fingerprint = new.as_ref().map_or_else(|| locked(&self.loaded).fingerprint, |new| new.fingerprint);
+        if new.is_some() || fingerprint != *locked(&self.reported) {
+            reload.report.reloaded.push(self.name(&reload.config));
         }
+
+        reload.on_commit(move || {
+            if let Some(new) = new {
+                *locked(&self.loaded) = new;
+            }
+            *locked(&self.refused) = None;
+            *locked(&self.reported) = fingerprint;
+        });
         Ok(())
+    }
+
+    fn name(&self, config: &Config) -> String {
+        format!("the TLS stores for {}", (self.settings)(config).peers())
+    }
+
+    /// For [`Part::taken_without_reload`].
+    pub(super) fn taken_by_watch(&self) -> Vec<String> {
+        let current = locked(&self.loaded).clone();
+        let next = match self.takes_any.load(Ordering::Relaxed) {
+            true => self.load(&current.config, |_| Ok(())).unwrap_or_default().unwrap_or(current),
+            false => current,
+        };
+        Vec::from_iter((next.fingerprint != *locked(&self.reported)).then(|| self.name(&next.config)))
     }
 
     pub(super) fn refusal(&self) -> Option<String> {
@@ -124,6 +157,7 @@ impl PortStores {
     }
 
     pub async fn watch(self: Arc<Self>) {
+        self.takes_any.store(true, Ordering::Relaxed);
         keep_checking(move || _ = self.refresh(|_| Ok(()))).await;
     }
 }
@@ -131,6 +165,10 @@ impl PortStores {
 impl Part for PortStores {
     fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
         self.prepare_vetted(reload, |_| Ok(()))
+    }
+
+    fn taken_without_reload(&self, _: &Config) -> Vec<String> {
+        self.taken_by_watch()
     }
 
     fn warning(&self) -> Option<String> {

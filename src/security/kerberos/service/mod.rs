@@ -5,14 +5,16 @@ mod tickets;
 
 pub use tickets::Tickets;
 
-use crate::config::{Config, LoginModule};
+use crate::config::{Config, LoginModule, text};
 use crate::os::resolver::look_up;
 use crate::security::auth::names::NameRules;
 use crate::security::auth::sasl::Mechanism;
 use crate::security::kerberos::protocol::{Key, Surroundings};
 use crate::security::kerberos::{Keytab, Krb5Conf, Krb5Source, now_s};
 use crate::security::logins::LoginError;
+use sha2::{Digest, Sha256};
 use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -48,6 +50,13 @@ fn login(config: &Config, module: &LoginModule) -> Result<(Keytab, Krb5Conf), Lo
         );
     }
     Ok((keytab, conf))
+}
+
+/// The path and a hash of a module's keytab. Fails if it has no key of the module's principal.
+pub(crate) fn keytab_fingerprint(config: &Config, module: &LoginModule) -> Result<(PathBuf, [u8; 32]), LoginError> {
+    let path = login(config, module)?.0.path;
+    let bytes = text::read_bytes(&path).map_err(|error| refused(format!("{}: {error}", path.display())))?;
+    Ok((path, Sha256::digest(bytes).into()))
 }
 
 /// The SASL mechanism of the client port, configured by a `Krb5LoginModule`.

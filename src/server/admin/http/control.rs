@@ -6,6 +6,7 @@ use super::access::{authorize, is_operator, viewer};
 use super::commands::{document, not_allowed};
 use super::routes::body;
 use super::{Shared, query};
+use crate::config::ReloadMode;
 use crate::policy::guard::ClientPattern;
 use crate::server::live::Live;
 use crate::survey::session_id;
@@ -38,7 +39,7 @@ fn require(is_permitted: bool) -> Result<(), Failure> {
 }
 
 enum Action {
-    Reload { is_forced: bool },
+    Reload(ReloadMode),
     List(Selection),
     Owner(String),
     Disconnect(Vec<i64>, Purpose),
@@ -71,7 +72,7 @@ pub(super) struct Command {
 }
 
 pub(super) static COMMANDS: [Command; 8] = [
-    Command { name: "reload", is_change: true, parse: |given| Ok(Action::Reload { is_forced: given.flag("force")? }) },
+    Command { name: "reload", is_change: true, parse: reload },
     Command { name: "sessions", is_change: false, parse: list },
     Command { name: "session_owner", is_change: false, parse: |given| given.required("path").map(Action::Owner) },
     Command { name: "disconnect_sessions", is_change: true, parse: disconnect },
@@ -84,6 +85,10 @@ pub(super) static COMMANDS: [Command; 8] = [
     Command { name: "unblock_client", is_change: true, parse: |given| client(given).map(Action::Unblock) },
     Command { name: "member_report", is_change: false, parse: |_| Ok(Action::Report) },
 ];
+
+fn reload(given: &mut Parameters) -> Result<Action, String> {
+    Ok(Action::Reload(ReloadMode { is_forced: given.flag("force")?, is_dry_run: given.flag("dry_run")? }))
+}
 
 fn list(given: &mut Parameters) -> Result<Action, String> {
     Ok(Action::List(match given.0.remove("id") {
@@ -164,7 +169,7 @@ pub(super) async fn run(shared: &Shared, command: &'static Command, post: bool, 
 
 async fn perform(action: Action, mut rights: Rights, runner: &CommandRunner, live: &Live) -> Result<Value, Failure> {
     Ok(match action {
-        Action::Reload { is_forced } => json!(live.reload(is_forced)?),
+        Action::Reload(mode) => json!(live.reload(mode)?),
         Action::List(selection) => {
             let listing = runner.sessions(selection).await;
             require(listing.sessions.iter().all(|session| rights.may_see(runner, session)))?;
