@@ -103,6 +103,8 @@ mutants! {
     ForgottenChoiceWins = "a member gives way to a choice although it has served since the command (R3)",
     LeadersClientsFirst = "mild: the writes of a leader's own clients overtake those that its learners forward",
     DialTimeoutFixed = "mild: each attempt to connect to a leader is given up after one second",
+    UndecidedApplied = "a member applies its uncommitted proposals when its role ends, so that a TRUNC reloads the tree",
+    UndecidedSkipped = "a TRUNC leaves the proposals that the leader has kept unapplied, and reloads the tree for them",
 }
 
 #[cfg(any(test, feature = "simulation"))]

@@ -68,6 +68,15 @@ impl Guard {
         )
     }
 
+    /// The cause alone, if it is a fault that a quorum of the other members repairs.
+    pub fn repairable_cause(&self) -> Option<String> {
+        match self {
+            Guard::Damaged(why) => Some(damage(why)),
+            Guard::Diverged(zxid, leader) => Some(divergence(*zxid, *leader)),
+            _ => None,
+        }
+    }
+
     /// The cause and the remedies. `config_file` is the path of this member's zoo.cfg as a shell word.
     pub fn describe(&self, config_file: &str) -> String {
         let recover = recovery_advice(config_file);
@@ -80,10 +89,7 @@ impl Guard {
         );
 
         match self {
-            Guard::Damaged(why) => format!(
-                "this member's data is damaged ({why}). It does not vote, and takes a snapshot from the leader as soon as a \
-                 quorum of the other members has one. If that cannot happen, {recover}"
-            ),
+            Guard::Damaged(why) => format!("{}. If that cannot happen, {recover}", damage(why)),
             Guard::Standalone(after) => format!(
                 "a standalone server wrote to this member's directory after {after}. The ensemble adopts those \
                  writes unless another voter has other writes. Start any stopped voter. To keep this member's writes in any \
@@ -126,12 +132,7 @@ impl Guard {
                  once the missing ones are no quorum: restart them with the same server list. If they are gone for good, \
                  {recover}. {SPLIT_ADVICE}"
             ),
-            Guard::Diverged(zxid, leader) => format!(
-                "digest mismatch: after transaction {zxid}, this member's data differs from that of the \
-                 leader{}. It rebuilds its data from its files. If they differ too, a majority decides whose data is \
-                 right. {MISSING_VOTERS}, {recover}",
-                if *leader < 0 { String::new() } else { format!(", server.{leader}") }
-            ),
+            Guard::Diverged(zxid, leader) => format!("{}. {MISSING_VOTERS}, {recover}", divergence(*zxid, *leader)),
             Guard::ForeignHistory { leader, theirs, ours } => format!(
                 "server.{leader} lacks committed transactions: {theirs}, but {ours}. Members have lost data, or one of the \
                  two has another ensemble's. This member keeps its files and does not follow that server. If this \
@@ -139,6 +140,21 @@ impl Guard {
             ),
         }
     }
+}
+
+fn damage(why: &str) -> String {
+    format!(
+        "this member's data is damaged ({why}). It does not vote, and takes a snapshot from the leader as soon as a quorum \
+         of the other members has one"
+    )
+}
+
+fn divergence(zxid: Zxid, leader: ServerId) -> String {
+    let name = if leader < 0 { String::new() } else { format!(", server.{leader}") };
+    format!(
+        "digest mismatch: after transaction {zxid}, this member's data differs from that of the leader{name}. It rebuilds \
+         its data from its files. If they differ too, a majority decides whose data is right"
+    )
 }
 
 const MISSING_VOTERS: &str = "Start any stopped voter. A running voter takes no part if it is damaged, has another \

@@ -58,6 +58,8 @@ pub(super) struct Sync {
     shared_write: Option<Zxid>,
     /// A quorum already follows this leader.
     pub is_established: bool,
+    /// The leader has begun to send its data.
+    pub is_under_way: bool,
     /// The leader itself has said that no quorum has compared its tree without this member.
     is_unconfirmed: bool,
     /// Why the files must be set aside, and whether they may be the only copy of acknowledged writes.
@@ -214,7 +216,7 @@ impl Arbiter {
             || mutant::is(Mutant::EmptyVoterCounts);
         let is_understood = offer.summary.is_some() && epoch > 0;
 
-        if !may_count && epoch >= 0 && self.data_guard().is_none() {
+        if !may_count && !self.sync.is_established && epoch >= 0 && self.data_guard().is_none() {
             self.guard = Some(Guard::Empty(self.sync.leader));
         }
         if self.state.is_salvaged && offer.summary.is_none() {
@@ -247,6 +249,7 @@ impl Arbiter {
 
     /// The leader has sent DIFF, TRUNC or SNAP. Its lists are not saved earlier, because its epoch may fail to get a quorum.
     pub fn sync_begins(&mut self, facts: &Facts<'_>, is_diff: bool) {
+        self.sync.is_under_way = true;
         std::mem::take(&mut self.sync.lists).iter().for_each(|list| self.add_list(list));
         self.state.lineage = self.lineage(facts.data);
 

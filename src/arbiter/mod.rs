@@ -248,9 +248,9 @@ impl Arbiter {
         }
     }
 
-    /// Why this member does not serve.
+    /// Why this member does not serve. A sync that is under way needs no operator, unless the member refuses that leader.
     pub fn guard(&self) -> Option<&Guard> {
-        self.guard.as_ref()
+        self.guard.as_ref().filter(|guard| !self.sync.is_under_way || matches!(guard, Guard::ForeignHistory { .. }))
     }
 
     /// Whether clients may read the tree without a leader.
@@ -284,6 +284,7 @@ impl Arbiter {
 
     /// The epochs were read before an election. Lowers the current one to what the data supports.
     pub fn epochs_read(&mut self, facts: &Facts<'_>, epochs: &mut Epochs, last_seen: &Ensemble) {
+        self.sync.is_under_way = false;
         self.epoch = epochs.current;
         if self.settings.is_enabled && facts.last <= Zxid::ZERO && is_from_reconfig(last_seen) {
             self.note_ensemble_exists();

@@ -74,8 +74,8 @@ pub enum Field {
     Progress(Vec<(ServerId, Zxid)>),
     /// A quorum has compared its trees with the leader's after this transaction.
     TreeConfirmed(Zxid),
-    /// In SNAP: the last write under the snapshot. Release 1.1.0 neither sends nor reads it.
-    LastWrite(Zxid),
+    /// In SNAP. Release 1.1.0 neither sends nor reads it.
+    Snapshot(SnapshotHead),
     /// In LEADERINFO: the leader supports the additional write operations of ClickHouse Keeper.
     KeeperWrites,
     /// In an announcement: the sender accepts an ACK or a COMMIT that stands for several transactions.
@@ -101,6 +101,13 @@ pub enum Field {
 
 /// A learner's link on the leader. An observer that learns from a follower also has its link on that follower.
 pub type ClaimantId = (LinkId, Option<LinkId>);
+
+/// What the stream of a SNAP sync does not show, or shows only at its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SnapshotHead {
+    pub last_write: Zxid,
+    pub znodes: u64,
+}
 
 /// A leader in one epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -201,7 +208,7 @@ impl Field {
             Field::Progress(pairs) => (12, pairs.iter().flat_map(|(voter, zxid)| [*voter, zxid.0]).collect()),
             Field::Receipts(pairs) => (10, pairs.iter().flat_map(|(session, zxid)| [*session, zxid.0]).collect()),
             Field::TreeConfirmed(zxid) => (22, vec![zxid.0]),
-            Field::LastWrite(zxid) => (23, vec![zxid.0]),
+            Field::Snapshot(it) => (23, vec![it.last_write.0, it.znodes.cast_signed()]),
             Field::KeeperWrites => (30, Vec::new()),
             Field::Cumulative => (31, Vec::new()),
             Field::HoldsClients => (32, Vec::new()),
@@ -246,7 +253,9 @@ impl Field {
             (12, pairs) => Field::Progress(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
             (22, &[zxid, ..]) => Field::TreeConfirmed(Zxid(zxid)),
-            (23, &[zxid @ 0..=i64::MAX, ..]) => Field::LastWrite(Zxid(zxid)),
+            (23, &[zxid @ 0..=i64::MAX, znodes, ..]) => {
+                Field::Snapshot(SnapshotHead { last_write: Zxid(zxid), znodes: znodes.cast_unsigned() })
+            }
             (30, _) => Field::KeeperWrites,
             (31, _) => Field::Cumulative,
             (32, _) => Field::HoldsClients,
@@ -331,8 +340,8 @@ impl Extension {
         self.0.iter().find_map(|field| if let Field::Summary(summary) = field { Some(&**summary) } else { None })
     }
 
-    pub fn last_write(&self) -> Option<Zxid> {
-        self.0.iter().find_map(|field| if let Field::LastWrite(zxid) = field { Some(*zxid) } else { None })
+    pub fn snapshot_head(&self) -> Option<SnapshotHead> {
+        self.0.iter().find_map(|field| if let Field::Snapshot(head) = field { Some(*head) } else { None })
     }
 
     pub fn pre_vote(&self) -> Option<&PreVote> {

@@ -206,6 +206,14 @@ impl<S: SharedTree> Step<'_, S> {
     /// A job of a learner's TRUNC or SNAP sync is done.
     pub(super) fn sync_job_done(&mut self, done: Done) {
         let Step { role, quorum, clients, replica, cx, .. } = self;
+        if let Some(quorum) = quorum
+            && !matches!(done, Done::CannotTruncate(_))
+        {
+            // The undecided proposals are cut from the log, or belong to a tree that is replaced.
+            quorum.undecided = None;
+            clients.pending = PendingQueue::default();
+        }
+
         match (done, role, quorum) {
             (Done::CannotTruncate(why), Role::Learning(learning), Some(quorum)) => {
                 clients.give_up_hold(CloseReason::SnapshotSync, "the log cannot be truncated", cx);
@@ -217,14 +225,9 @@ impl<S: SharedTree> Step<'_, S> {
                 learning.files_replaced(cx);
                 quorum.reloaded(replica.extent(learning.learner.history()), loss, failure, clients, cx);
             }
-            (Done::Received(mut tree), Role::Learning(_), Some(quorum)) => {
-                if !quorum.accept_snapshot(
-                    &mut tree,
-                    self.role.learning().and_then(|learning| learning.snapshots_last_write),
-                    &mut replica.digests,
-                    clients.engine.rules(),
-                    cx,
-                ) {
+            (Done::Received(mut tree), Role::Learning(learning), Some(quorum)) => {
+                let last_write = learning.snapshot.map(|head| head.last_write);
+                if !quorum.accept_snapshot(&mut tree, last_write, &mut replica.digests, clients.engine.rules(), cx) {
                     return cx.emit(Output::Job(Job::Reload));
                 }
 
@@ -237,7 +240,7 @@ impl<S: SharedTree> Step<'_, S> {
                 self.replica.replace_tree(*tree, true, self.clients, &mut self.cx);
                 self.cx.emit(Output::Job(Job::InstallSnapshot(zxid)));
             }
-            (Done::Installed, Role::Learning(learning), Some(quorum)) => {
+            (Done::Installed | Done::LogCut, Role::Learning(learning), Some(quorum)) => {
                 learning.files_replaced(cx);
                 quorum.arbitrate(replica.extent(learning.learner.history()), cx, Arbiter::adopt_history);
             }

@@ -211,7 +211,9 @@ impl Digests {
             }
             Role::Learning(it) if !it.has_extension && has_digest => self.compare(record, tree, readings),
             // The next leader's DIFF continues these transactions.
-            Role::Flushing(_) if self.has_compared() => self.compare(record, tree, readings),
+            Role::Flushing(_) | Role::Looking(..) | Role::Connecting(..) if self.has_compared() => {
+                self.compare(record, tree, readings)
+            }
             _ => {}
         }
 

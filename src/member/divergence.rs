@@ -124,7 +124,7 @@ fn doubt_tree(voter: ServerId, shared: &impl SharedTree) {
 impl Quorum {
     /// Adds the fingerprint and the dispute of a LOOKING member to its vote.
     pub(super) fn describe_tree(&self, fields: &mut Vec<Field>, extent: Extent, cx: &Context<impl SharedTree>) {
-        if !extent.is_partial && !cx.has_faulty_tree() {
+        if !extent.is_partial && !cx.has_faulty_tree() && self.undecided.is_none() {
             fields.extend(self.arbiter.disputes.opponent().map(Field::Dispute));
             fields.push(fingerprint_at(extent.last, cx.shared));
         }

@@ -10,7 +10,7 @@ use super::{Job, Output, SharedTree};
 use crate::arbiter::Arbiter;
 use crate::config::Ensemble;
 use crate::consensus::election::{self, Election, Notification, PeerState};
-use crate::consensus::extension::Extension;
+use crate::consensus::extension::{Extension, Field};
 use crate::consensus::zab::ServerId;
 use crate::telemetry::metrics;
 
@@ -130,6 +130,11 @@ impl<S: SharedTree> Step<'_, S> {
         if let Some(extension) = extension
             && quorum.tree_described(from, extension, self.role, &self.cx)
         {
+            // A dispute is decided by the fingerprints at the ends of the logs, and only a new round sends this member's.
+            let is_disputed = extension.0.iter().any(|field| matches!(field, Field::Dispute(_)));
+            if is_disputed && matches!(self.role, Role::Looking(..)) && self.apply_whole_log() {
+                self.restart_election(None);
+            }
             self.review_dispute();
         }
         if self.leave_if_faulty()
@@ -307,6 +312,11 @@ impl<S: SharedTree> Step<'_, S> {
     }
 
     fn elected(&mut self, leader: ServerId) {
+        // A leader's whole log is the history of its epoch.
+        if self.quorum.as_ref().is_some_and(|quorum| leader == quorum.me) {
+            self.apply_whole_log();
+        }
+
         let (Role::Looking(leaderless, looking), Some(quorum)) = (self.role.take(), &mut self.quorum) else {
             unreachable!("server.{leader} was elected outside an election")
         };

@@ -7,7 +7,7 @@ use super::quorum::Quorum;
 use super::replica::{Extent, Replica};
 use super::role::{Leading, Learning, Role};
 use super::{Job, Member, Output, Settings, SharedTree};
-use crate::arbiter::{Arbiter, Change, Facts, Guard, JOIN_MS, Offer, Refusal, Screening};
+use crate::arbiter::{Arbiter, Change, Data, Facts, Guard, JOIN_MS, Offer, Refusal, Screening};
 use crate::consensus::election::{Notification, PeerState, Vote};
 use crate::consensus::extension::{self, Extension, Field};
 use crate::consensus::membership::parse;
@@ -33,7 +33,10 @@ impl GuardLog {
         let Some(guard) = guard else { return };
 
         if before != self.label {
-            self.due_ms = if guard.is_ordinary() { now_ms + JOIN_MS } else { now_ms };
+            // A quorum may end the guard at once, so the advice for a lost quorum waits.
+            let cause = guard.repairable_cause();
+            self.due_ms = if guard.is_ordinary() || cause.is_some() { now_ms + JOIN_MS } else { now_ms };
+            cause.iter().for_each(|cause| tracing::error!("not serving: {cause}"));
         }
         if now_ms >= self.due_ms {
             self.due_ms = now_ms + REPORT_INTERVAL_MS;
@@ -75,7 +78,9 @@ impl Quorum {
         let is_electable = voters.is_voter(self.me) && voters.may_lead(self.me);
 
         let now = cx.now;
-        let answer = cx.shared.read(|data| {
+        let answer = cx.shared.read(|tree| {
+            let whole_log = self.undecided.as_ref().map(|undecided| undecided.after(tree));
+            let data = whole_log.as_ref().map_or(tree as &dyn Data, |it| it);
             let facts = Facts { now_ms: now.ms(), wall_ms: now.wall_ms, data, last, serving, is_electable, is_partial };
             ask(&mut self.arbiter, &facts)
         });
@@ -354,7 +359,7 @@ impl Learning {
         match packet.kind {
             kind::LEADERINFO => self.consider_offer(packet, quorum, extent, cx),
             kind::DIFF | kind::TRUNC | kind::SNAP => {
-                self.snapshots_last_write = extension::attached(packet).find_map(|it| it.last_write());
+                self.snapshot = extension::attached(packet).find_map(|it| it.snapshot_head());
                 quorum.arbitrate(extent, cx, |arbiter, facts| arbiter.sync_begins(facts, packet.kind == kind::DIFF));
             }
             kind::NEWLEADER => {

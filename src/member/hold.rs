@@ -1,7 +1,7 @@
 //! Keeps clients connected while this member has no leader.
 //!
-//! The reactors are paused, so nothing is answered and no client reads the tree. The log is applied as usual, although it
-//! may not all be committed; the replies and watch events that follow from it are kept here. When the member serves
+//! The reactors are paused, so nothing is answered and no client reads the tree. The sync applies transactions before
+//! the new epoch has a quorum; the replies and watch events that follow from them are kept here. When the member serves
 //! again they are delivered, and the requests that the new history lacks are submitted again.
 //!
 //! A request that was sent in an earlier epoch and is not in the new history can never take effect. In the same epoch

@@ -3,12 +3,11 @@
 use super::clients::Clients;
 use super::context::Context;
 use super::digests::Digests;
-use super::pending::PendingQueue;
 use super::quorum::Quorum;
 use super::reconfig::put_configuration;
 use super::replica::Extent;
 use super::role::{Learning, Stage};
-use super::{Job, Output, SharedTree};
+use super::{Job, Member, Now, Output, SharedTree};
 use crate::arbiter::Arbiter;
 use crate::lineage::LastWrite;
 use crate::reactor::CloseReason;
@@ -16,7 +15,34 @@ use crate::state::engine::Rules;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 
+/// The time between two log lines about a long DIFF sync.
+const PROGRESS_INTERVAL_MS: i64 = 5_000;
+
+impl Member {
+    /// How far this learner's sync is. The driver knows more during a job.
+    pub fn sync_progress(&self) -> Option<String> {
+        self.role.learning().filter(|learning| !learning.serves()).map(Learning::progress)
+    }
+
+    /// The size of the snapshot that the leader sends, if it has announced one.
+    pub fn announced_znodes(&self) -> Option<u64> {
+        Some(self.role.learning()?.snapshot?.znodes)
+    }
+}
+
 impl Learning {
+    fn progress(&self) -> String {
+        let reached = self.learner.committed().max(Zxid::ZERO);
+        format!("synchronizing with server.{}: this member has the transactions up to {reached}", self.dial.leader)
+    }
+
+    pub(super) fn log_progress_if_due(&mut self, now: Now) {
+        if self.stage == Stage::Syncing && now.ms() - self.reported_ms >= PROGRESS_INTERVAL_MS {
+            self.reported_ms = now.ms();
+            tracing::info!("{}", self.progress());
+        }
+    }
+
     pub(super) fn truncate(
         &mut self,
         zxid: Zxid,
@@ -27,7 +53,11 @@ impl Learning {
         let now_ms = cx.now.ms();
         if quorum.check_leader(cx, |arbiter| arbiter.check_sync_to(zxid, now_ms)) {
             clients.truncate_held(zxid, cx);
-            self.begin_file_job(Job::Truncate(zxid, clients.hold.is_some()), &clients.pending, cx);
+            let keeps_tree = quorum.undecided.is_some() && self.learner.history().applied() == zxid;
+            self.begin_file_job(
+                if keeps_tree { Job::CutLog(zxid) } else { Job::Truncate(zxid, clients.hold.is_some()) },
+                cx,
+            );
         }
     }
 
@@ -42,12 +72,13 @@ impl Learning {
         if quorum.check_leader(cx, |arbiter| arbiter.check_sync_to(zxid, now_ms)) {
             let why = "a snapshot does not show what became of their requests and watches";
             clients.give_up_hold(CloseReason::SnapshotSync, why, cx);
-            self.begin_file_job(Job::ReceiveSnapshot { link: self.link, zxid }, &clients.pending, cx);
+            self.begin_file_job(Job::ReceiveSnapshot { link: self.link, zxid }, cx);
         }
     }
 
-    fn begin_file_job(&mut self, job: Job, pending: &PendingQueue, cx: &mut Context<impl SharedTree>) {
-        assert!(pending.is_empty(), "{job:?} begins while transactions are pending");
+    fn begin_file_job(&mut self, job: Job, cx: &mut Context<impl SharedTree>) {
+        let history = self.learner.history();
+        assert!(history.logged() >= history.last(), "{job:?} begins while the log is being written");
 
         self.stage = Stage::ReplacingFiles;
         cx.emit(Output::Job(job));

@@ -206,7 +206,10 @@ pub enum Job {
     /// Writes every appended record and closes the log file. Then a member of an ensemble reads its epochs, given
     /// that its log ends at `last`. Answer: [`Done::Flushed`].
     FlushLog { last: Zxid },
-    /// TRUNC sync: waits for a running snapshot, truncates the log, drops the tree and loads the files again.
+    /// TRUNC sync to the tree's last transaction: removes the later ones from the log. A running snapshot continues.
+    /// Answer: [`Done::LogCut`] or [`Done::CannotTruncate`].
+    CutLog(Zxid),
+    /// Any other TRUNC sync: waits for a running snapshot, truncates the log, drops the tree and loads the files again.
     /// The flag says that clients were last served at this transaction or an earlier one, and no snapshot was received since.
     /// Answer: [`Done::Reloaded`] or [`Done::CannotTruncate`].
     Truncate(Zxid, bool),
@@ -268,6 +271,7 @@ pub enum Done {
         loss: Option<String>,
         failure: Option<String>,
     },
+    LogCut,
     /// No snapshot is old enough for this truncation. Neither the files nor the tree have changed.
     CannotTruncate(String),
     /// The leader's snapshot, with its zxid set.

@@ -7,6 +7,7 @@ use super::quorum::Quorum;
 use super::replica::Extent;
 use super::role::{Cleanup, Ending, Flushing, Leaderless, Leading, Learning, Next, Phase, ReadOnly, Role, Stage};
 use super::step::Step;
+use super::undecided::Undecided;
 use super::{Disconnect, Job, Mode, Now, Output, Port, Process, SharedTree, observer_delay_ms};
 use crate::consensus::zab::{self, History, Leader};
 use crate::disk::Epochs;
@@ -40,6 +41,7 @@ impl<S: SharedTree> Step<'_, S> {
             Role::Learning(learning) => {
                 learning.learner.tick(self.cx.now.read_until_ms, &mut out);
                 learning.learner.watch_disk(self.cx.now.ms(), &mut out);
+                learning.log_progress_if_due(self.cx.now);
             }
             Role::Flushing(flushing) => flushing.report_if_slow(self.cx.now),
             _ => {}
@@ -128,6 +130,7 @@ impl<S: SharedTree> Step<'_, S> {
     /// Tells each part that the member is about to serve.
     fn enter_epoch(&mut self, epoch: i64) {
         let Step { role, quorum: Some(quorum), clients, replica, timers, cx, .. } = self else { return };
+        assert!(quorum.undecided.is_none(), "D15: the sync of epoch {epoch} has left proposals undecided");
         if std::mem::take(&mut replica.is_partial) {
             replica.digests.snapshot_completed(clients.pending.last_zxid());
         }
@@ -247,16 +250,50 @@ impl<S: SharedTree> Step<'_, S> {
         history
     }
 
-    /// The log is written out. All of it is applied, as a restart would do.
+    /// Leaves the proposals that may not be committed to the next sync (D15). A member that has not served holds no clients,
+    /// and one whose tree is partial or in doubt must compare or replace all of it.
+    fn leave_undecided(&mut self) {
+        let has_served = self.cx.status.last_epoch_start != Zxid::ZERO;
+        let is_sound = !self.replica.is_partial && !self.cx.has_faulty_tree() && self.replica.digests.agree();
+
+        if let Some(quorum) = self.quorum
+            && has_served
+            && is_sound
+            && quorum.arbiter.disputes.opponent().is_none()
+            && !mutant::is(Mutant::UndecidedApplied)
+            && let Some(undecided) = self.cx.shared.read(|tree| Undecided::of(&self.clients.pending, tree))
+        {
+            quorum.undecided = Some(undecided);
+        } else {
+            self.apply_whole_log();
+        }
+    }
+
+    /// Between two roles: applies all that is logged, committed or not, as a restart would. Returns whether there was any.
+    pub(super) fn apply_whole_log(&mut self) -> bool {
+        let history = match self.role {
+            Role::Flushing(flushing) => &mut flushing.history,
+            Role::Looking(leaderless, _) | Role::Connecting(leaderless, _) => &mut leaderless.history,
+            _ => return false,
+        };
+
+        let has_applied = history.fast_forward().is_some();
+        self.apply(Zxid(i64::MAX));
+        has_applied
+    }
+
+    /// The log is written out.
     pub(super) fn flushed(&mut self, epochs: Option<Epochs>) {
         let Role::Flushing(flushing) = self.role else {
             return assert_eq!(*self.process, Process::Stopped, "the log was flushed in the middle of a role");
         };
         let committed = flushing.history.applied();
         flushing.history.synced(flushing.history.last());
-        flushing.history.fast_forward();
+        if let Some(decided) = flushing.history.advance(flushing.history.decided(), |_, _| {}) {
+            self.apply(decided);
+        }
 
-        self.apply(Zxid(i64::MAX));
+        self.leave_undecided();
         self.replica.publish_log_position(self.role.history(), self.cx.shared);
         self.clients.reset_sessions(&mut self.cx);
 
@@ -275,7 +312,7 @@ impl<S: SharedTree> Step<'_, S> {
             }
             (Next::Election { not_before_ms }, Some((quorum, mut epochs))) => {
                 let last = history.forget_epoch_start();
-                self.cx.shared.write(|tree| tree.set_zxid(last));
+                self.cx.shared.write(|tree| tree.set_zxid(history.applied()));
                 if mutant::is(Mutant::VoteOfCommitted) {
                     history.reset(committed);
                 }
@@ -314,6 +351,8 @@ impl<S: SharedTree> Step<'_, S> {
         let may_be_read = self.quorum.as_ref().is_some_and(|quorum| quorum.arbiter.may_be_read());
 
         if leaderless.update_read_only(may_be_read, self.replica.is_partial, self.clients, &mut self.cx) {
+            // A client may have seen the last proposals on another member.
+            self.apply_whole_log();
             self.publish_status();
         }
     }

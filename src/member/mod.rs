@@ -67,6 +67,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod undecided;
 mod voter_reports;
 mod writes;
 

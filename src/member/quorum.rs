@@ -6,6 +6,7 @@ use super::failover::Failover;
 use super::healing::GuardLog;
 use super::health::Vitals;
 use super::slow_disk::DiskLag;
+use super::undecided::Undecided;
 use super::voter_reports::VoterReports;
 use super::{Settings, reconfig};
 use crate::arbiter::{self, Arbiter};
@@ -21,6 +22,8 @@ pub(super) struct Quorum {
     pub election: Election,
     pub membership: Membership<()>,
     pub arbiter: Arbiter,
+    /// Set from the end of a role until its last proposals are applied or dropped.
+    pub undecided: Option<Undecided>,
     pub guard_log: GuardLog,
     pub failover: Failover,
     pub reports: VoterReports,
@@ -59,6 +62,7 @@ impl Quorum {
             me: membership.me(),
             election,
             arbiter: Arbiter::new(rules, markers, loss, tree, membership.active()),
+            undecided: None,
             guard_log: Default::default(),
             failover: Failover::new(membership.me(), settings.health),
             reports: VoterReports::new(settings.health),

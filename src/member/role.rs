@@ -19,6 +19,7 @@ use super::session_expiry::SessionExpiry;
 use super::sessions::LearnerSessions;
 use super::sync::LearnerLinks;
 use super::{Mode, Now, Settings, SharedTree, earliest};
+use crate::consensus::extension::SnapshotHead;
 use crate::consensus::zab::{History, Leader, Learner, LinkId, ServerId};
 use crate::disk::Epochs;
 use crate::reactor::CloseReason;
@@ -68,7 +69,8 @@ pub(super) enum Next {
     Rebuilt(Box<Rebuild>),
 }
 
-/// What a member has from the end of a flush until it leads or learns. The tree holds the whole log.
+/// What a member has from the end of a flush until it leads or learns. The tree holds the whole log,
+/// except for [`super::undecided`] proposals.
 pub(super) struct Leaderless {
     pub history: History,
     pub epochs: Epochs,
@@ -200,8 +202,10 @@ pub(super) struct Learning {
     pub has_extension: bool,
     /// The leader has announced that it prepares the writes of ClickHouse Keeper.
     pub has_keeper_writes: bool,
-    /// The last write under the snapshot that the leader sends, if it has named one.
-    pub snapshots_last_write: Option<Zxid>,
+    /// What the leader has said about the snapshot that it sends.
+    pub snapshot: Option<SnapshotHead>,
+    /// When the progress of the sync was last logged.
+    pub reported_ms: i64,
     pub news: LeaderNews,
     /// Until when a shutdown waits for the forwarded requests.
     pub drain_until_ms: i64,
@@ -226,7 +230,8 @@ impl Learning {
             connected_ms: now.ms(),
             has_extension: false,
             has_keeper_writes: false,
-            snapshots_last_write: None,
+            snapshot: None,
+            reported_ms: now.ms(),
             news: Default::default(),
             drain_until_ms: 0,
             learners: Default::default(),

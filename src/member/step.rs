@@ -95,7 +95,7 @@ impl<S: SharedTree> Step<'_, S> {
             Done::Flushed(epochs) => self.flushed(epochs),
             Done::Rebuilt(tree) => self.rebuilt(*tree),
             Done::RestoreSaved(is_saved) => self.restore_saved(is_saved),
-            Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Received(_) | Done::Installed => {
+            Done::LogCut | Done::Reloaded { .. } | Done::CannotTruncate(_) | Done::Received(_) | Done::Installed => {
                 self.sync_job_done(done)
             }
         }

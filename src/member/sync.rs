@@ -10,7 +10,7 @@ use super::replica::Extent;
 use super::role::Role;
 use super::{Output, Settings, SharedTree, Transfer};
 use crate::config::Ensemble;
-use crate::consensus::extension::{self, Extension, Field};
+use crate::consensus::extension::{self, Extension, Field, SnapshotHead};
 use crate::consensus::zab::catch_up::{CatchUp, Next};
 use crate::consensus::zab::{self, History, Leader, Learner, LinkId, Plan, ServerId, Violation};
 use crate::mutant::{self, Mutant};
@@ -156,6 +156,12 @@ impl LearnerLinks {
     }
 }
 
+fn with_snapshot_head(packet: &zab::Packet, shared: &impl SharedTree) -> bytes::Bytes {
+    let head =
+        shared.read(|tree| SnapshotHead { last_write: tree.last_write().zxid, znodes: tree.node_count() as u64 });
+    extension::attach(packet.encode(), &Extension(vec![Field::Snapshot(head)]))
+}
+
 fn syncs_max(kind: Kind, settings: &Settings) -> usize {
     if kind == Kind::Snap { settings.snap_syncs_max } else { settings.diff_syncs_max }
 }
@@ -290,11 +296,7 @@ impl<'a> SyncSender<'a> {
                 }
 
                 tracing::info!(member, %peer, upto = %head.zxid, "SNAP sync: sending a snapshot");
-                let last_write = Extension(vec![Field::LastWrite(cx.shared.read(Tree::last_write).zxid)]);
-                cx.send(
-                    link,
-                    if has_extension { extension::attach(head.encode(), &last_write) } else { head.encode() },
-                );
+                cx.send(link, if has_extension { with_snapshot_head(&head, cx.shared) } else { head.encode() });
                 self.learners.set_tree_check(link, TreeCheck::Over);
                 Transfer::Snapshot
             }

@@ -176,6 +176,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
 
         if let Some(quorum) = self.quorum {
+            quorum.undecided.take_if(|_| self.clients.pending.is_empty());
             quorum.note_committed(self.role, self.replica, false, &mut self.cx);
         }
     }

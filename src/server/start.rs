@@ -75,8 +75,13 @@ pub(super) fn start(config: &Config, clock: Clock, resources: &mut Resources) ->
 
     memory_watch::warn_without_budget(config);
     *locked(&resources.lock) = Some(disk_threads::storage(config, clock).open(FolderLock::take)?);
-    let Loaded { config, driver, log, snapshotter, disk_metrics, rescue, times } =
-        load(config, clock, &policy, resources.audit.clone())?;
+    let Loaded { config, driver, log, snapshotter, disk_metrics, rescue, times } = load(
+        config,
+        clock,
+        &policy,
+        resources.audit.clone(),
+        admin.as_ref().map(AdminServer::progress).unwrap_or_default(),
+    )?;
     resources.driver = Some(driver.clone());
     let (config, storage, zxid) = (&config, snapshotter.storage(), driver.tree.read(Tree::zxid));
 
@@ -193,9 +198,10 @@ pub(super) fn load(
     clock: Clock,
     policy: &Arc<Policy>,
     audit: Option<Arc<AuditLog>>,
+    progress: Arc<procedures::Progress>,
 ) -> Result<Loaded, ServerError> {
     let Recovery { config, storage, membership, mut data, start } =
-        recover(&RealDisk, config, |config| disk_threads::storage(config, clock))?;
+        recover(&RealDisk, config, |config| disk_threads::storage(config, clock).with_progress(progress.clone()))?;
 
     // One core is left to the log and the other threads.
     let by_cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1);

@@ -27,3 +27,6 @@ pub(crate) use report::{
 };
 pub(crate) use sessions::{Session, SessionListing, session_id};
 pub(crate) use status::{Health, MemberStatus, Status, failures_tolerated};
+
+/// What `/readyz` says during a start. The client port is closed until then.
+pub(crate) const LOADING: &str = "the server is loading its data";

@@ -5,6 +5,7 @@
 mod admin;
 mod census;
 mod expire;
+mod loading;
 mod member;
 mod plan;
 mod prepare;

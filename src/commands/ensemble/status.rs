@@ -34,6 +34,7 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
             Err(failure) if args.wait && waiter.pause(&failure.text) => continue,
             Err(failure) => return Err(failure),
         };
+        super::loading::add_progress(&mut status);
         let (is_met, answer) = match args.can_stop {
             Some(id) => {
                 target.prober.try_handshakes(&mut status);

@@ -240,7 +240,7 @@ impl History {
         self.is_syncing_learner = is_syncing_learner;
     }
 
-    /// At the end of a role: applies all logged transactions, committed or not, as a restart would.
+    /// Applies all logged transactions, committed or not, as a restart would.
     pub fn fast_forward(&mut self) -> Option<Zxid> {
         assert!(self.logged >= self.last(), "D9: the log ends at {}, before {}", self.logged, self.last());
         self.advance(Zxid(i64::MAX), |_, _| {})
@@ -257,11 +257,12 @@ impl History {
 
     /// Undoes [`History::begin_epoch`] if no transaction has followed, as a restart would. No other member has that
     /// zxid in its log, so a new leader would conclude that this member is ahead or needs a snapshot. Returns the last
-    /// zxid.
+    /// zxid. The log must be flushed.
     pub(crate) fn forget_epoch_start(&mut self) -> Zxid {
-        assert!(self.pending.is_empty(), "transactions are not applied");
-        (self.applied, self.logged, self.decided) = (self.newest, self.newest, self.newest);
-        self.newest
+        self.applied = self.newest;
+        self.decided = self.newest;
+        self.logged = self.last();
+        self.logged
     }
 
     /// The last applied transaction. Unlike [`History::applied`], it ignores the start of this leader's epoch.

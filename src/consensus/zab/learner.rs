@@ -104,7 +104,7 @@ pub struct Learner {
 
 impl Learner {
     /// Starts discovery on a new connection by sending FOLLOWERINFO or OBSERVERINFO. All transactions in `history` must
-    /// be applied. `version` is that of the active configuration.
+    /// be logged, and the sync decides about those that are not applied. `version` is that of the active configuration.
     #[allow(clippy::too_many_arguments)]
     pub fn new(
         me: ServerId,
@@ -294,9 +294,15 @@ impl Learner {
             kind::DIFF | kind::TRUNC if self.snapshot_in_epoch.is_some() => {
                 return Err(Violation::new("the leader sent DIFF or TRUNC, but this server needs a SNAP sync"));
             }
-            kind::DIFF => self.phase = Phase::Synchronization,
+            kind::DIFF => {
+                self.phase = Phase::Synchronization;
+                self.keep_log_up_to(self.history.last(), out);
+            }
             kind::TRUNC => {
                 self.phase = Phase::Installing;
+                if !mutant::is(Mutant::UndecidedSkipped) {
+                    self.keep_log_up_to(packet.zxid, out);
+                }
                 out.push(Output::Truncate(packet.zxid));
             }
             kind::SNAP => {
@@ -307,6 +313,13 @@ impl Learner {
             packet_kind => return Err(self.phase.unexpected(packet_kind).into()),
         }
         Ok(())
+    }
+
+    /// The leader's history has this server's transactions up to `zxid`.
+    fn keep_log_up_to(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
+        out.extend(self.history.advance(zxid, |_, _| {}).map(Output::Apply));
+        self.committed = self.history.applied();
+        self.acked = self.committed;
     }
 
     /// Reports that a SNAP or TRUNC is done: the files and the tree now end at `zxid`.

@@ -30,6 +30,13 @@ impl<D: Disk> Storage<D> {
         }
     }
 
+    /// The size of the newest snapshot, if it has a note.
+    pub(super) fn recorded_znodes(&self) -> Option<u64> {
+        let note = Record::read(&self.disk, &self.dirs).files.last_writes.pop()?;
+        let newest = self.dirs.list_snapshots(&self.disk).ok()?.first()?.zxid;
+        (note.snapshot.zxid == newest.0).then_some(note.snapshot.nodes)
+    }
+
     pub(super) fn recall_last_write(&self, recovered: &Recovered, tree: &mut Tree) {
         let Some((name, summary)) = &recovered.snapshot else { return };
         let digest = summary.digest.map(|(_, digest)| digest.tree_digest);

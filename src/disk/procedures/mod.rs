@@ -10,6 +10,7 @@ mod full_disk;
 mod last_write;
 pub(super) mod live_files;
 mod log;
+mod progress;
 pub(super) mod purge;
 mod rebuild;
 mod record;
@@ -30,6 +31,7 @@ pub(super) mod truncate;
 pub(crate) use crate::disk::markers::Damage;
 pub(crate) use full_disk::free_superseded;
 pub(crate) use log::{Group, LogEntry, TxnLog};
+pub(crate) use progress::Progress;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use purge::PurgeJob;
 pub(crate) use rebuild::REBUILD_TREE;
@@ -64,6 +66,7 @@ pub(crate) struct Storage<D> {
     record_lock: Arc<Mutex<()>>,
     now_us: Arc<dyn Fn() -> i64 + Send + Sync>,
     run_id: u32,
+    progress: Arc<Progress>,
 }
 
 impl<D: Disk> Storage<D> {
@@ -79,12 +82,21 @@ impl<D: Disk> Storage<D> {
             record_lock: Arc::default(),
             now_us: Arc::new(now_us),
             run_id: 0,
+            progress: Arc::default(),
         }
     }
 
     /// A driver that may start a standalone server on a member's data must give each start its own random id.
     pub(crate) fn with_run_id(self, run_id: u32) -> Self {
         Storage { run_id, ..self }
+    }
+
+    pub(crate) fn with_progress(self, progress: Arc<Progress>) -> Self {
+        Storage { progress, ..self }
+    }
+
+    pub(crate) fn progress(&self) -> &Progress {
+        &self.progress
     }
 
     /// The same settings for other directories.

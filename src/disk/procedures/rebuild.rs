@@ -1,6 +1,7 @@
 //! Builds the tree from the files again, because the one in memory is in doubt. Must not change a file.
 
 use super::Storage;
+use super::progress::Stage;
 use super::tree_builder::build;
 use crate::disk::{self, Disk, ReadOptions, RecoverOptions, StoreError};
 use crate::state::engine::Replay;
@@ -22,7 +23,8 @@ impl<D: Disk> Storage<D> {
         let options = RecoverOptions { trust_empty: self.config.snapshot_trust_empty, read, ..Default::default() };
         let mut replay = Replay::new(self.empty_tree());
         replay.changes_bytes_max = u32::try_from(self.config.watch_catch_up_max_bytes()).unwrap_or(0);
-        let why = match build(&mut replay, |builder| disk::examine(&self.disk, &self.dirs, &options, builder)) {
+        let meter = self.measure(Stage::Loading, self.recorded_znodes());
+        let why = match build(&mut replay, meter, |builder| disk::examine(&self.disk, &self.dirs, &options, builder)) {
             Ok(found) if found.last_zxid == last => {
                 replay.tree.restore_done();
                 return Ok(replay.tree);

@@ -2,6 +2,7 @@
 //! transactions may be applied between steps. No step does I/O while it borrows the tree. Must not depend on a lock.
 
 use super::Storage;
+use super::progress::Stage;
 use super::snapshot_pacing::Pace;
 use crate::config::SnapshotCompression;
 use crate::disk::markers::SnapshotId;
@@ -136,10 +137,12 @@ impl<D: Disk> Storage<D> {
     /// Runs all steps of a snapshot of a tree that does not change meanwhile.
     pub(crate) fn write_snapshot(&self, tree: &impl ReadTree, is_partial: bool) -> Result<Snapshot, StoreError> {
         let mut job = SnapshotJob { waits_for_log: false, ..self.begin_snapshot(is_partial) };
+        let mut meter = self.measure(Stage::Writing, Some(tree.read(Tree::node_count) as u64));
         loop {
             if let Some(snapshot) = job.step(tree, NODES_PER_STEP)? {
                 return Ok(snapshot);
             }
+            meter.count(NODES_PER_STEP, 0);
         }
     }
 

@@ -1,6 +1,7 @@
 //! The file side of synchronizing a learner: DIFF from the leader's log files, TRUNC and SNAP. Zab decides which one
 //! happens. Must not depend on a connection: bytes come from a reader, and packets go to a callback.
 
+use super::progress::Stage;
 use super::tree_builder::build;
 use super::{Loaded, ReadTree, Snapshot, Storage};
 use crate::consensus::zab::{Packet, ServerId};
@@ -21,7 +22,16 @@ pub(crate) enum Receive {
     Interrupted { reloaded: Box<Loaded>, why: BadSnapshot },
 }
 
+const TRUNCATING: &str =
+    "TRUNC sync: truncating the transaction log to this zxid; later transactions were never committed";
+
 impl<D: Disk> Storage<D> {
+    /// TRUNC sync to the last transaction of the tree. The log must be flushed. The errors are those of [`Storage::truncate`].
+    pub(crate) fn cut_log(&self, zxid: Zxid) -> Result<(), StoreError> {
+        tracing::warn!(%zxid, "{TRUNCATING}");
+        super::truncate::cut_log(&self.disk, &self.dirs, zxid, self.sync_read_options()).map(drop)
+    }
+
     /// TRUNC sync: makes `zxid` the last transaction on disk and loads the files again. The log must be flushed.
     ///
     /// `swap_tree` replaces the current tree with an empty one and returns the old tree, because two may not fit in
@@ -33,7 +43,7 @@ impl<D: Disk> Storage<D> {
         has_served: bool,
         swap_tree: impl FnOnce(Tree) -> Tree,
     ) -> Result<Loaded, StoreError> {
-        tracing::warn!(%zxid, "TRUNC sync: truncating the transaction log to this zxid; later transactions were never committed");
+        tracing::warn!(%zxid, "{TRUNCATING}");
         // With that setting off, even a snapshot written after the server last served may not record its last
         // transaction.
         let has_served = has_served && self.config.serialize_last_processed_zxid_enabled;
@@ -57,12 +67,14 @@ impl<D: Disk> Storage<D> {
         &self,
         zxid: Zxid,
         source: impl io::Read,
+        znodes: Option<u64>,
         swap_tree: impl FnOnce(Tree) -> Tree,
     ) -> Result<Receive, StoreError> {
         tracing::info!(%zxid, "SNAP sync: receiving a snapshot from the leader");
         drop(swap_tree(self.empty_tree()));
         let mut replay = Replay::new(self.empty_tree());
-        let unread = match build(&mut replay, |builder| disk::read_stream(source, zxid, builder)) {
+        let meter = self.measure(Stage::Receiving, znodes);
+        let unread = match build(&mut replay, meter, |builder| disk::read_stream(source, zxid, builder)) {
             Ok(unread) => unread,
             Err(why) => {
                 let kept = mutant::is(Mutant::PartialCopyKept).then_some(replay.tree);

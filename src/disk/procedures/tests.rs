@@ -177,7 +177,7 @@ fn a_snapshot_is_not_named_after_an_epoch_that_has_just_begun() {
 fn an_installed_snapshot_has_no_digest_and_is_partial_until_the_sync_is_complete() {
     let ((storage, _), start) = (member(0, &OLD), Zxid::new(3, 0));
     let bytes = [stream_of(&member(1, &[OLD[0], NEW]).1), b"next".to_vec()].concat();
-    let received = storage.receive_snapshot(start, &bytes[..], |empty| empty).unwrap();
+    let received = storage.receive_snapshot(start, &bytes[..], None, |empty| empty).unwrap();
     let Receive::Done { tree, unread } = received else { panic!("{received:?}") };
     let snapshot = storage.install_snapshot(start, &*tree).unwrap();
     assert_eq!((tree.zxid(), snapshot.zxid, &unread[..]), (start, start, &b"next"[..]));
@@ -192,7 +192,7 @@ fn an_interrupted_stream_leaves_the_old_data() {
     let (storage, old) = member(0, &OLD);
     let bytes = stream_of(&member(1, &[OLD[0], NEW]).1);
     for length in [0, bytes.len() / 2, bytes.len() - 1] {
-        let received = storage.receive_snapshot(NEW, &bytes[..length], |empty| empty);
+        let received = storage.receive_snapshot(NEW, &bytes[..length], None, |empty| empty);
         let Ok(Receive::Interrupted { reloaded, .. }) = received else { panic!("{received:?}") };
         assert_eq!((reloaded.tree.zxid(), reloaded.tree.sessions()), (OLD[1], old.sessions()));
     }

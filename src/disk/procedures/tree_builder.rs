@@ -2,6 +2,7 @@
 //! builds the tree. The nodes keep their order, so the tree does not depend on timing. Must not depend on the source of
 //! the snapshot.
 
+use super::progress::Meter;
 use crate::disk::{NodeRefused, Restore, SnapshotNode};
 use crate::state::engine::Replay;
 use crate::state::tree::Content;
@@ -21,9 +22,9 @@ const BATCH_BYTES: usize = 256 << 10;
 const BATCHES_MAX: usize = 4;
 
 /// Calls `read` with a [`Restore`] that fills `replay`.
-pub(super) fn build<R>(replay: &mut Replay, read: impl FnOnce(&mut Builder<'_, '_, '_>) -> R) -> R {
+pub(super) fn build<R>(replay: &mut Replay, meter: Meter<'_>, read: impl FnOnce(&mut Builder<'_, '_, '_>) -> R) -> R {
     let replay = Mutex::new(replay);
-    thread::scope(|scope| read(&mut Builder { scope, replay: &replay, batch: Batch::default(), worker: None }))
+    thread::scope(|scope| read(&mut Builder { scope, replay: &replay, meter, batch: Batch::default(), worker: None }))
 }
 
 struct DecodedNode {
@@ -60,6 +61,7 @@ struct Worker<'scope> {
 pub(super) struct Builder<'scope, 'env, 'replay> {
     scope: &'scope Scope<'scope, 'env>,
     replay: &'env Mutex<&'replay mut Replay>,
+    meter: Meter<'env>,
     batch: Batch,
     worker: Option<Worker<'scope>>,
 }
@@ -103,6 +105,7 @@ impl Restore for Builder<'_, '_, '_> {
         // An error would concern the previous snapshot, which is being discarded.
         let _ = self.join();
         self.batch = Batch::default();
+        self.meter.restart();
         lock(self.replay).clear();
     }
 
@@ -119,6 +122,8 @@ impl Restore for Builder<'_, '_, '_> {
     }
 
     fn node(&mut self, SnapshotNode { path, data, acl_key, stat }: SnapshotNode<'_>) -> Result<(), NodeRefused> {
+        self.meter.count(1, data.map_or(0, <[u8]>::len));
+
         let Batch { paths, nodes } = &mut self.batch;
         let start = paths.len();
         paths.push_str(path);
@@ -138,6 +143,7 @@ impl Restore for Builder<'_, '_, '_> {
     }
 
     fn replay(&mut self, record: &TxnRecord<'_>, body: &[u8]) {
+        self.meter.count_transaction(body.len());
         lock(self.replay).replay(record, body);
     }
 }
@@ -145,11 +151,16 @@ impl Restore for Builder<'_, '_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::procedures::progress::Stage;
     use crate::disk::{STREAM_END, encode_node, encode_tables, read_stream};
     use crate::state::tree::{OwnerRules, Tree};
 
     /// More nodes than the worker's queue holds.
     const NODES: usize = 20_000;
+
+    fn build<R>(replay: &mut Replay, read: impl FnOnce(&mut Builder<'_, '_, '_>) -> R) -> R {
+        super::build(replay, Meter::new(&Default::default(), &|| 0, Stage::Loading, None), read)
+    }
 
     fn empty() -> Replay {
         Replay::new(Tree::new(OwnerRules::default(), true))

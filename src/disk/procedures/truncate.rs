@@ -68,6 +68,36 @@ pub(crate) fn truncate_served<D: Disk>(
         set_aside(disk, &dirs.snapshots, &snapshot.name, CUT)?;
         truncated.snapshots.push(snapshot.name);
     }
+    remove_after(disk, dirs, zxid, end, truncated)
+}
+
+/// Like [`truncate`], on a server whose tree has never had a transaction after `zxid`. No snapshot can reflect one, so
+/// none is read.
+pub(super) fn cut_log<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    zxid: Zxid,
+    options: ReadOptions,
+) -> Result<Truncated, StoreError> {
+    let cannot = |why: String| StoreError::CannotTruncate { dir: dirs.logs.clone(), zxid, why };
+    let options = ReadOptions { accept_damage: false, ..options };
+    let end = end_of(disk, dirs, zxid, zxid, options).map_err(|error| cannot(error.to_string()))?;
+    if end.is_none() {
+        return Err(cannot("the logs lack the transactions after it".into()));
+    }
+
+    lower_watermark(disk, dirs, zxid)?;
+    remove_after(disk, dirs, zxid, end, Truncated::default())
+}
+
+/// Removes the transactions after `zxid` from the logs, and adds the changed files to `truncated`.
+fn remove_after<D: Disk>(
+    disk: &D,
+    dirs: &Dirs,
+    zxid: Zxid,
+    end: Option<Cut>,
+    mut truncated: Truncated,
+) -> Result<Truncated, StoreError> {
     for log in dirs.list_log_files(disk)?.into_iter().rev().take_while(|log| log.zxid > zxid) {
         set_aside(disk, &dirs.logs, &log.name, CUT)?;
         truncated.logs.push(log.name);

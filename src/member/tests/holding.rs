@@ -1,6 +1,5 @@
 //! Clients that stay connected through a change of the leader, planned hand-overs, and confirmed syncs.
 
-use super::connecting::tree_at;
 use super::*;
 use crate::consensus::zab::ROUNDS;
 use crate::reactor::Linearizable;
@@ -93,12 +92,47 @@ fn a_truncated_write_fires_no_watch_and_is_sent_again() {
     world.leader_sends_create(kind::PROPOSAL, 3, 2, "/b");
     lose_leader(&mut world);
     begin_sync(&mut world, 2, kind::TRUNC, z(2));
-    let mut tree = tree_at(z(1));
-    let header = TxnHeader { client_id: SESSION, cxid: 0, zxid: z(2).0, time_ms: 0, op: OpCode::CREATE_SESSION.0 };
-    tree.apply(&header, &Txn::CreateSession { timeout_ms: TIMEOUT_MS }, None);
-    world.finish_job(Done::Reloaded { tree, is_partial: false, loss: None, failure: None });
+    world.finish_job(Done::LogCut);
     end_sync(&mut world, 2);
     assert_eq!((xids(&world.replies(client)), forwarded_xids(&mut world)), (vec![1], vec![2]));
+}
+
+/// A follower has logged the creates of `/b` and `/c`, and has lost its leader.
+fn with_undecided_proposals() -> (World, Client) {
+    let (mut world, client) = follower_with_client();
+    for (counter, xid, path) in [(3, 1, "/b"), (4, 2, "/c")] {
+        world.create(client, xid, path, 0);
+        world.leader_sends_create(kind::PROPOSAL, counter, xid, path);
+    }
+    lose_leader(&mut world);
+    (world, client)
+}
+
+#[test]
+fn d15_a_trunc_applies_the_proposals_that_stay_and_only_cuts_the_log() {
+    let (mut world, client) = with_undecided_proposals();
+    assert_eq!((world.quorum().election.vote().zxid, world.has_node("/b")), (z(4), false));
+
+    begin_sync(&mut world, 2, kind::TRUNC, z(3));
+    assert!(world.has_output(|output| matches!(output, Output::Job(Job::CutLog(zxid)) if *zxid == z(3))));
+    world.finish_job(Done::LogCut);
+    end_sync(&mut world, 2);
+
+    assert!(world.has_node("/b") && !world.has_node("/c"));
+    assert_eq!((xids(&world.replies(client)), forwarded_xids(&mut world)), (vec![1], vec![2]));
+}
+
+#[test]
+fn d15_undecided_proposals_outlast_a_failed_trunc_and_belong_to_this_members_own_epoch() {
+    let (mut world, _) = with_undecided_proposals();
+    begin_sync(&mut world, 2, kind::TRUNC, z(2));
+    world.finish_job(Done::CannotTruncate(String::new()));
+    let (link, ..) = world.last_dial();
+    world.input(Input::PeerClosed { link, reason: Disconnect::Failed(String::new()) });
+    assert!(!world.has_node("/b"));
+
+    world.elect(1);
+    assert!(world.has_node("/c"));
 }
 
 #[test]

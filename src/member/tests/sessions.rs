@@ -173,7 +173,7 @@ fn close_session_is_accepted_after_the_session_has_moved() {
     assert!(world.shared.read(|tree| tree.get("/a").is_none() && tree.sessions().is_empty()));
 }
 
-/// The transactions that are applied when a role ends may never be committed.
+/// The transactions that a newly elected leader applies may never be committed.
 #[test]
 fn a_disconnected_client_sees_nothing_that_is_applied_after_the_role_ends() {
     let mut world = World::leader();
@@ -186,7 +186,8 @@ fn a_disconnected_client_sees_nothing_that_is_applied_after_the_role_ends() {
     world.set(writer, 2, "/a", b"never committed");
     world.peer_closes(2);
     world.advance(1_500);
-    assert_eq!((world.status.mode, world.tree().zxid()), (Mode::Looking, z(4)));
+    world.elect(1);
+    assert_eq!((world.status.mode, world.tree().zxid()), (Mode::Syncing, z(4)));
     // The reactor has not been woken yet.
     world.get(reader, 2, "/a", false);
     assert!(world.replies(reader).is_empty());

@@ -46,7 +46,7 @@ impl Drop for SnapshotLock<'_> {
 /// Held during a TRUNC or SNAP sync, which replaces the tree and removes files.
 pub struct SyncLock<'a> {
     snapshotter: &'a Snapshotter,
-    _lock: SnapshotLock<'a>,
+    _lock: Option<SnapshotLock<'a>>,
 }
 
 impl Drop for SyncLock<'_> {
@@ -203,7 +203,15 @@ impl Snapshotter {
     /// Takes the snapshot lock for a TRUNC or SNAP sync. The log must be closed. Hold it until the new tree is in
     /// place.
     pub fn lock_for_sync(&self) -> SyncLock<'_> {
-        let lock = self.lock();
+        self.begin_sync(Some(self.lock()))
+    }
+
+    /// For a TRUNC sync that keeps the tree. It changes only the end of the log, so a snapshot or a purge may continue.
+    pub(in crate::server) fn begin_cut(&self) -> SyncLock<'_> {
+        self.begin_sync(None)
+    }
+
+    fn begin_sync<'a>(&'a self, lock: Option<SnapshotLock<'a>>) -> SyncLock<'a> {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         self.files.forget_files();
         SyncLock { snapshotter: self, _lock: lock }

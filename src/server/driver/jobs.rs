@@ -6,7 +6,7 @@ use super::{Driver, State};
 use crate::disk::StoreError;
 use crate::disk::markers::Committed;
 use crate::disk::procedures::{Loaded, Receive};
-use crate::member::{Done, Input, Job, MembershipChange};
+use crate::member::{Done, Input, Job, Member, MembershipChange};
 use crate::server::disk_threads::snapshots::Snapshotter;
 use crate::server::locked;
 use crate::server::peers::Link;
@@ -102,9 +102,10 @@ impl Driver {
                 committed.iter().for_each(|committed| self.storage.save_committed(committed));
                 continue;
             };
-            if matches!(job, Job::Truncate(..) | Job::ReceiveSnapshot { .. } | Job::RebuildTree(_)) {
+            if matches!(job, Job::CutLog(_) | Job::Truncate(..) | Job::ReceiveSnapshot { .. } | Job::RebuildTree(_)) {
                 self.lock().is_replacing_files = true;
-                sync_lock = Some(snapshotter.lock_for_sync());
+                let keeps_tree = matches!(job, Job::CutLog(_));
+                sync_lock = Some(if keeps_tree { snapshotter.begin_cut() } else { snapshotter.lock_for_sync() });
             }
             let done = match self.run_job(job, link, snapshotter) {
                 Ok(Some(done)) => done,
@@ -138,6 +139,10 @@ impl Driver {
             Job::FlushLog { last } => {
                 Done::Flushed(self.storage.config().is_quorum().then(|| self.storage.epochs(last)).transpose()?)
             }
+            Job::CutLog(zxid) => match self.storage.cut_log(zxid) {
+                Err(error @ StoreError::CannotTruncate { .. }) => Done::CannotTruncate(error.to_string()),
+                cut => cut.map(|()| Done::LogCut)?,
+            },
             Job::Truncate(zxid, has_served) => {
                 match self.storage.truncate(zxid, has_served, |empty| self.tree.swap(empty)) {
                     Err(error @ StoreError::CannotTruncate { .. }) => Done::CannotTruncate(error.to_string()),
@@ -165,9 +170,10 @@ impl Driver {
     }
 
     fn receive_snapshot(&self, zxid: Zxid, link: Option<Link>) -> Result<Done, StoreError> {
+        let znodes = self.member(Member::announced_znodes);
         let (mut reader, mut closed) = (link.as_ref().map(Link::reader), io::empty());
         let source = reader.as_mut().map_or(&mut closed as &mut dyn Read, |reader| &mut **reader);
-        Ok(match self.storage.receive_snapshot(zxid, source, |empty| self.tree.swap(empty))? {
+        Ok(match self.storage.receive_snapshot(zxid, source, znodes, |empty| self.tree.swap(empty))? {
             Receive::Done { tree, unread } => {
                 reader.iter_mut().for_each(|reader| reader.put_back(&unread));
                 Done::Received(tree)

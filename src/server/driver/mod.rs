@@ -286,6 +286,11 @@ impl Driver {
         self.member(Member::configuration).map(|configuration| configuration.active)
     }
 
+    /// How far a sync or a rebuild of the tree is.
+    pub fn progress(&self) -> Option<String> {
+        self.storage.progress().describe().or_else(|| self.member(Member::sync_progress))
+    }
+
     /// The guard that keeps this member from serving, or why its election has no result.
     pub fn why_not_serving(&self) -> Option<String> {
         let state = self.lock();

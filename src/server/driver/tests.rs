@@ -21,7 +21,7 @@ impl Unstarted {
         let text = format!("dataDir={}\nforceSync=no", directory.path().display());
         let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
         crate::server::disk_threads::storage(&config, Clock::default()).open(FolderLock::take).unwrap();
-        let server = load(&config, Clock::default(), &Arc::default(), None).unwrap();
+        let server = load(&config, Clock::default(), &Arc::default(), None, Arc::default()).unwrap();
         server.driver.step(Input::Start);
         Unstarted { server, directory }
     }

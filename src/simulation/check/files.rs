@@ -201,6 +201,15 @@ impl Check<'_> {
         self.keeps(n, &rest, "truncates and goes on");
     }
 
+    /// The log was cut without a reload, so the files must give the tree that has stayed (D10).
+    pub fn log_cut(&mut self, p: &Process, zxid: Zxid) {
+        self.truncated(p.n, zxid, true);
+        let files = &mut self.state.files[p.n];
+        files.transactions.truncate(files.count_until(zxid));
+
+        self.compare_with_disk(p);
+    }
+
     /// Describes a snapshot whose last part was read from this tree.
     pub fn snapshot_sent(&self, n: usize, tree: &Tree) -> SnapshotEnd {
         let files = &self.state.files[n];
@@ -383,6 +392,12 @@ impl Check<'_> {
         let (disk, dirs, last) = (&self.nodes[p.n].disk, self.nodes[p.n].storage.dirs(), p.tree().zxid());
         let mut replay = Replay::new(empty_tree());
         let disk = &disk.fork();
+        // The tree lacks the proposals that the next sync decides about.
+        if last < files.last()
+            && let Err(error) = Storage::new(disk.clone(), self.nodes[p.n].storage.config(), || 0).cut_log(last)
+        {
+            return self.fail(p.n, format_args!("D8: its log does not continue its tree: {error}"));
+        }
         let found = match disk::examine(disk, dirs, &RecoverOptions::default(), &mut replay) {
             Ok(found) => found,
             Err(error) => return self.fail(p.n, format_args!("D8: would not start: {error}")),

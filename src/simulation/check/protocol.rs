@@ -19,6 +19,7 @@ use crate::simulation::journal::packet_name;
 use crate::simulation::network::LEARNER;
 use crate::state::engine::forwarding_error;
 use crate::wire::jute::Reader;
+use crate::wire::proto::txn::TxnRecord;
 use crate::wire::proto::{JUTE_MAX_BUFFER, OpCode, Zxid};
 use bytes::Bytes;
 
@@ -53,6 +54,8 @@ pub struct RoleView {
     pub(super) has_seen_mismatch: bool,
     /// Its previous role ended with a mismatch, and it has not rebuilt its tree since.
     has_disputed_tree: bool,
+    /// How many transactions it had applied when it stopped serving in its previous role.
+    served: Option<usize>,
     /// The end of the log when it began to serve. After a SNAP sync, digests are compared only from there on.
     pub(super) synced: Zxid,
 }
@@ -306,7 +309,19 @@ impl Check<'_> {
         match job {
             Job::FlushLog { .. } => {
                 self.note(p.n, "ends its role", 0, 0);
-                p.role = RoleView { stop: p.role.stop, has_disputed_tree: p.role.has_seen_mismatch, ..self.new_role() };
+                p.role = RoleView {
+                    stop: p.role.stop,
+                    has_disputed_tree: p.role.has_seen_mismatch,
+                    served: p.role.applied,
+                    ..self.new_role()
+                };
+            }
+            Job::Truncate(zxid, _) => {
+                let files = &self.state.files[p.n];
+                let is_logged = files.transactions.iter().any(|(logged, _)| logged == zxid);
+                if is_logged && (p.tree().zxid()..files.last()).contains(zxid) && !files.is_harmed {
+                    self.fail(p.n, format_args!("D15: reloads a tree that has nothing after {zxid}"));
+                }
             }
             Job::WriteEpoch(EpochFile::Accepted, epoch) if p.is_leader => p.role.epoch = Some(*epoch),
             Job::WriteEpoch(EpochFile::Current, epoch) if p.is_leader => self.counted(p, *epoch),
@@ -319,6 +334,28 @@ impl Check<'_> {
                 self.activation(p.n, next);
             }
             _ => {}
+        }
+    }
+
+    /// The log is flushed after a role. A sound member that served in it has applied only what a quorum has (D15).
+    pub fn role_ended(&mut self, p: &Process) {
+        let files = &self.state.files[p.n];
+        let Some(rest) = p.role.served.and_then(|count| files.transactions.get(count..)) else { return };
+        let is_reconfig = |record| TxnRecord::decode(record).is_ok_and(|it| it.header.op == OpCode::RECONFIG.0);
+
+        let is_in_doubt =
+            p.role.has_disputed_tree || p.tree().fault().is_some() || files.is_diverged || files.is_misled;
+        let is_exempt =
+            is_in_doubt || self.plan.is_standalone || p.status.is_stopping || p.status.mode != Mode::Looking;
+        if is_exempt || p.member.is_blocked() || rest.iter().any(|(_, record)| is_reconfig(record)) {
+            return;
+        }
+
+        let zxid = p.tree().zxid();
+        let has = |id: ServerId| self.state.files[id as usize - 1].has_had(zxid);
+        let is_decided = self.history.is_committed(zxid) || self.history.has_quorum(zxid, has);
+        if rest.iter().any(|(late, _)| *late == zxid) && !is_decided {
+            self.fail(p.n, format_args!("D15: applies {zxid} at the end of its role, and no quorum has it"));
         }
     }
 

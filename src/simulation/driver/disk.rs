@@ -281,6 +281,7 @@ impl World {
                 let epochs = (!self.plan.is_standalone).then(|| storage.epochs(last)).transpose();
                 Done::Flushed(self.check().flushed(p, last, epochs)?)
             }
+            Job::CutLog(zxid) => self.cut_log(p, zxid)?,
             Job::Truncate(zxid, has_served) => self.truncate(p, zxid, has_served)?,
             Job::ReceiveSnapshot { .. } => unreachable!("it runs when its bytes have arrived"),
             Job::InstallSnapshot(zxid) => self.install_snapshot(p, zxid)?,
@@ -301,6 +302,9 @@ impl World {
         p.flipped_session.take_if(|_| matches!(*done, Done::Rebuilt(_) | Done::Reloaded { .. } | Done::Received(_)));
         let is_deferred = p.member.is_blocked();
         self.step(p, Input::JobDone(*done))?;
+        if is_flush && !is_deferred {
+            self.check().role_ended(p);
+        }
         if is_flush && !is_deferred && p.disk.snapshot.is_none() && p.disk.restoring.is_none() && self.chance(0.1) {
             self.check().compare_with_disk(p);
         }
@@ -308,6 +312,31 @@ impl World {
             self.plan_false_election(p);
         }
         Ok(())
+    }
+
+    fn cut_log(&mut self, p: &mut Process, zxid: Zxid) -> Result<Done, Death> {
+        self.note(p.n, "truncates to", zxid.0, 0);
+        self.report.truncations += 1;
+        self.risk_power_cut(p.n, 0.1, 12);
+        self.nodes[p.n].wrote_data_at = self.now;
+
+        match self.nodes[p.n].storage.cut_log(zxid) {
+            Ok(()) => {
+                self.check().log_cut(p, zxid);
+                Ok(Done::LogCut)
+            }
+            Err(error) => self.truncation_failed(p.n, zxid, error),
+        }
+    }
+
+    fn truncation_failed(&mut self, n: usize, zxid: Zxid, error: StoreError) -> Result<Done, Death> {
+        if matches!(error, StoreError::CannotTruncate { .. }) {
+            self.report.stuck += 1;
+            return Ok(Done::CannotTruncate(error.to_string()));
+        }
+
+        self.check().truncated(n, zxid, false);
+        Err(self.check().disk_error(n, "D10: TRUNC sync", error))
     }
 
     fn truncate(&mut self, p: &mut Process, zxid: Zxid, has_served: bool) -> Result<Done, Death> {
@@ -322,14 +351,7 @@ impl World {
                 self.check().loaded(p.n, &loaded);
                 Ok(reloaded(loaded, None))
             }
-            Err(error @ StoreError::CannotTruncate { .. }) => {
-                self.report.stuck += 1;
-                Ok(Done::CannotTruncate(error.to_string()))
-            }
-            Err(error) => {
-                self.check().truncated(p.n, zxid, false);
-                Err(self.check().disk_error(p.n, "D10: TRUNC sync", error))
-            }
+            Err(error) => self.truncation_failed(p.n, zxid, error),
         }
     }
 
@@ -361,7 +383,7 @@ impl World {
     pub(super) fn end_of_snapshot(&mut self, p: &mut Process) -> Result<(), Death> {
         let Some(Incoming { zxid, bytes, .. }) = p.disk.incoming.take() else { return Ok(()) };
         let storage = &self.nodes[p.n].storage;
-        let done = match storage.receive_snapshot(zxid, &bytes[..], |empty| p.shared.tree.replace(empty)) {
+        let done = match storage.receive_snapshot(zxid, &bytes[..], None, |empty| p.shared.tree.replace(empty)) {
             Ok(Receive::Done { tree, .. }) => Done::Received(tree),
             Ok(Receive::Interrupted { reloaded: loaded, why }) => {
                 if p.disk.received.take().is_some() {

@@ -2,12 +2,30 @@
 
 use super::Tree;
 use crate::lineage::{LastWrite, Lineage, Tracker};
-use crate::wire::proto::{Zxid, path};
+use crate::wire::proto::txn::{CreateKind, Txn};
+use crate::wire::proto::{OpCode, Zxid, path};
 
 impl Tree {
     /// Hands what this tree has observed over to a rebuilt one.
     pub(crate) fn swap_tracker(&mut self, other: &mut Tracker) {
         std::mem::swap(&mut self.tracker, other);
+    }
+
+    pub(crate) fn tracker(&self) -> &Tracker {
+        &self.tracker
+    }
+
+    /// Whether a transaction that is not applied yet could count as a write.
+    pub(crate) fn may_be_write(&self, op: OpCode, txn: &Txn<'_>) -> bool {
+        match txn {
+            Txn::CreateSession { .. } | Txn::CloseSession { .. } | Txn::Error { .. } | Txn::Check { .. } => false,
+            Txn::Create(create) => create.kind != CreateKind::Ephemeral,
+            Txn::Multi(items) => items.iter().any(|(op, txn)| self.may_be_write(*op, txn)),
+            Txn::Delete { path } | Txn::SetData { path, .. } | Txn::SetAcl { path, .. } => {
+                let owner = path.as_deref().and_then(|path| self.get(path)).map_or(0, |node| node.stat.ephemeral_owner);
+                op != OpCode::DELETE_CONTAINER && !self.sessions().contains_key(&owner)
+            }
+        }
     }
 
     /// The lineage as far as the transactions since the snapshot show it.
@@ -45,8 +63,7 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::proto::OpCode;
-    use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
+    use crate::wire::proto::txn::{CreateTxn, TxnHeader};
 
     fn create(path: &str, kind: CreateKind) -> (OpCode, Txn<'_>) {
         let txn = CreateTxn { path: Some(path.into()), data: None, acl: None, kind, parent_cversion: -1 };
@@ -81,6 +98,7 @@ mod tests {
 
         let mut tree = Tree::new(Default::default(), true);
         for (zxid, ((op, txn), is_write)) in (1..).zip(steps) {
+            assert!(tree.may_be_write(op, &txn) || !is_write, "{txn:?}");
             tree.apply(&TxnHeader { client_id: 7, cxid: 0, zxid, time_ms: zxid, op: op.0 }, &txn, None);
             assert_eq!(tree.last_write().zxid == Zxid(zxid), is_write, "{txn:?}");
         }

@@ -4,6 +4,7 @@
 use super::replay::recover_checked;
 use super::self_healing::Occasion;
 use super::verdict::{fuzzy_end, misplaced_logs};
+use crate::disk::procedures::progress::Stage;
 use crate::disk::procedures::tree_builder::build;
 use crate::disk::procedures::{Snapshot, Storage, disaster_recovery};
 use crate::disk::{self, Dirs, Disk, EpochFile, Fresh, Recovered, StoreError};
@@ -92,8 +93,9 @@ impl<D: Disk> Storage<D> {
         replay.changes_bytes_max = u32::try_from(self.config.watch_catch_up_max_bytes()).unwrap_or(0);
         let options = self.recover_options();
         let check = |recovered: &Recovered, unreached| self.check_recovered(recovered, unreached, occasion);
+        let meter = self.measure(Stage::Loading, self.recorded_znodes());
         let (recovered, is_partial) =
-            build(&mut replay, |builder| recover_checked(&self.disk, &self.dirs, &options, builder, check))?;
+            build(&mut replay, meter, |builder| recover_checked(&self.disk, &self.dirs, &options, builder, check))?;
         report_recovery(&recovered);
         let mismatch = replay.diverged_at().filter(|_| !is_partial && self.heals());
         let disputed = mismatch.and_then(|zxid| self.markers().dispute_at(zxid));

@@ -55,7 +55,7 @@ impl CommandRunner {
         let disks = [&self.dirs.snapshots, &self.dirs.logs].into_iter().filter_map(|dir| DiskSpace::of(dir));
         let configuration = driver.member(Member::configuration);
         Report {
-            reason: (!role.serves()).then(|| driver.why_not_serving()).flatten(),
+            reason: (!role.serves()).then(|| driver.why_not_serving().or_else(|| driver.progress())).flatten(),
             digests: digests.into_iter().flatten().map(|(zxid, digest)| (zxid.0, digest)).collect(),
             disk: disks.min_by_key(|disk| disk.free_percent()),
             membership: configuration.as_ref().map(|known| known.active.to_string()),

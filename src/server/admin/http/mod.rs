@@ -35,6 +35,7 @@ use super::command_runner::{CommandRunner, Worker};
 use super::listener::{Listener, Peer};
 use super::monitor::Monitor;
 use crate::config::{ClientAuth, Config};
+use crate::disk::procedures::Progress;
 use crate::security::auth::Policy;
 use crate::security::logins;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
@@ -171,6 +172,7 @@ struct Shared {
     settings: Settings,
     trace_mask: Arc<AtomicI64>,
     running: OnceLock<Running>,
+    progress: Arc<Progress>,
     history: history::History,
     /// Runs the commands for an incident, which must not queue behind those that need no authorization.
     control: Worker,
@@ -192,6 +194,7 @@ impl Shared {
             restores: restore::Queue::default(),
             stuck: Mutex::default(),
             readiness: Arc::default(),
+            progress: Arc::default(),
         })
     }
 
@@ -303,6 +306,11 @@ impl AdminServer {
 
         tracing::info!(%address, url = config.admin_command_url, "admin server started");
         Ok(Some(AdminServer { shared, address, https }))
+    }
+
+    /// Where the load reports to `/readyz`.
+    pub(in crate::server) fn progress(&self) -> Arc<Progress> {
+        self.shared.progress.clone()
     }
 
     /// The bound address.

@@ -6,6 +6,7 @@ use crate::config::Config;
 use crate::server::admin::health::HealthView;
 use crate::server::threads::blocking;
 use crate::server::{ServerError, locked};
+use crate::survey::LOADING;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -48,9 +49,13 @@ pub(super) async fn ready(State(shared): State<Arc<Shared>>) -> Response {
 }
 
 fn readiness(shared: &Shared) -> Response {
-    let Some(running) = shared.running.get() else { return not_serving("the server is loading its data") };
+    let Some(running) = shared.running.get() else {
+        let progress = shared.progress.describe().map(|progress| format!("; {progress}"));
+        return not_serving(&format!("{LOADING}{}", progress.unwrap_or_default()));
+    };
     let (has_role, health) = (running.runner.is_serving(), HealthView::of(&running.driver));
-    match shared.guard().filter(|_| !has_role).or_else(|| health.obstacle(has_role)) {
+    let reason = shared.guard().or_else(|| running.driver.progress()).filter(|_| !has_role);
+    match reason.or_else(|| health.obstacle(has_role)) {
         Some(why) => not_serving(&why),
         None if has_role => text(StatusCode::OK, format!("ok\n{}", health.warnings())),
         None => not_serving("there is no leader, or the server is shutting down"),
