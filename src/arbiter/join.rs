@@ -310,6 +310,7 @@ impl Arbiter {
             return;
         }
         let dispute = self.disputes.end_by_snapshot();
+        let is_intact = dispute.is_none() && self.finding.is_none() && !self.state.is_salvaged;
         self.begin_changes();
         self.state.forget_standalone_runs();
 
@@ -326,6 +327,9 @@ impl Arbiter {
             return self.save();
         };
 
+        let is_prefix = leaders.as_ref().is_some_and(|it| it.relation_to(&self.state.lineage) == Relation::Contains);
+        let prefix_of = (is_intact && is_prefix).then_some(zxid);
+
         self.finding = None;
         self.position.witness = None;
         self.guard = None;
@@ -341,7 +345,7 @@ impl Arbiter {
         self.state.lineage = leaders.unwrap_or_default();
 
         // This change records the phase too, before it moves a file.
-        self.changes.push(Change::SetDataAside { reason, is_only_copy });
+        self.changes.push(Change::SetDataAside { reason, is_only_copy, prefix_of });
         self.save();
         self.lower_committed_if_due();
     }

@@ -79,7 +79,7 @@ pub enum Change {
     SaveCommitted(Committed),
     LowerCommitted(Committed),
     WriteEpoch(EpochFile, i64),
-    SetDataAside { reason: String, is_only_copy: bool },
+    SetDataAside { reason: String, is_only_copy: bool, prefix_of: Option<Zxid> },
 }
 
 /// What is wrong with the data. It is derived at each start and never saved, so it ends with its cause.

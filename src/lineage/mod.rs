@@ -216,6 +216,11 @@ impl Lineage {
         }
     }
 
+    /// The last transaction up to `zxid`, if a later epoch has left `zxid` out. Otherwise, or without proof, `zxid`.
+    pub(crate) fn last_up_to(&self, zxid: Zxid) -> Zxid {
+        self.entries.iter().rfold(zxid, |last, entry| if last <= entry.start { last.min(entry.after) } else { last })
+    }
+
     /// Whether a standalone run has used this zxid or an earlier one of its epoch.
     pub fn may_have_reused(&self, zxid: Zxid) -> bool {
         self.entries.iter().any(|it| it.start.counter() > 0 && it.start.epoch() == zxid.epoch() && it.start < zxid)

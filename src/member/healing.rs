@@ -98,8 +98,8 @@ impl Quorum {
                 Change::SaveCommitted(known) => Output::SaveCommitted(known),
                 Change::LowerCommitted(known) => Output::Job(Job::LowerCommitted(known)),
                 Change::WriteEpoch(file, epoch) => Output::Job(Job::WriteEpoch(file, epoch)),
-                Change::SetDataAside { reason, is_only_copy } => {
-                    Output::Job(Job::SetDataAside { reason, is_only_copy })
+                Change::SetDataAside { reason, is_only_copy, prefix_of } => {
+                    Output::Job(Job::SetDataAside { reason, is_only_copy, prefix_of })
                 }
             });
         }

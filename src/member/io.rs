@@ -195,8 +195,9 @@ pub enum Job {
     /// Saves the state of self-healing. Answer: [`Done::Saved`].
     SaveMemberState(MemberState),
     /// Sets all snapshots and logs aside for this reason, before a [`Job::InstallSnapshot`]. Answer: [`Done::Saved`].
-    /// No purge removes them if they may be the only copy of acknowledged writes.
-    SetDataAside { reason: String, is_only_copy: bool },
+    /// No purge removes them if they may be the only copy of acknowledged writes. They stay ordinary history if they
+    /// are an intact prefix of the snapshot `prefix_of`.
+    SetDataAside { reason: String, is_only_copy: bool, prefix_of: Option<Zxid> },
     /// Durably replaces the record of what is committed with an earlier one. Answer: [`Done::Saved`].
     LowerCommitted(Committed),
     /// Removes the marker of an incomplete SNAP sync. A failure is only logged. Answer: [`Done::Saved`].
@@ -217,7 +218,7 @@ pub enum Job {
     /// Answer: [`Done::Received`], or [`Done::Reloaded`] with a failure. After `Received`, no snapshot may begin
     /// until the [`Job::InstallSnapshot`] or [`Job::Reload`] that follows is done.
     ReceiveSnapshot { link: LinkId, zxid: Zxid },
-    /// Writes the received tree, which is now the shared one, and supersedes the older files. Answer: [`Done::Installed`].
+    /// Writes the received tree, which is now the shared one, and archives the older files. Answer: [`Done::Installed`].
     InstallSnapshot(Zxid),
     /// Loads the files again, because the received tree is refused. Answer: [`Done::Reloaded`].
     Reload,
