@@ -264,7 +264,7 @@ def copy_is_cut_off(kinds, has_epoch):
         check_everything(ensemble, paths)
         said = leads_the_old(ensemble, paths)
         left = sorted(os.listdir(data))
-        assert "superseded-log.100000001" in left and "begun-copy" not in left, left
+        assert glob.glob(f"{data}/history-*/log.100000001") and "begun-copy" not in left, left
         return said
     finally:
         ensemble.end()

@@ -39,7 +39,8 @@ def choose(servers: Deployment, id: int, writes: list[str], command: str = RECOV
 
 
 def has_kept(servers: Deployment, id: int, path: str) -> bool:
-    return any(path.encode() in file.read_bytes() for file in servers.config(id).parent.glob("*/version-2/*/log.*"))
+    """A purge reaches the subdirectories history-*, so they do not count."""
+    return any(path.encode() in file.read_bytes() for file in servers.config(id).parent.glob("*/version-2/[!h]*/log.*"))
 
 
 def rolled_back_member(servers: Deployment, is_noticed: bool) -> None:

@@ -205,6 +205,7 @@ step_partial-failures() { side_by_side stress/partial '-k kafka or curator'; }
 step_upgrade() {
     local release
     for release in "${RELEASES[@]:1}"; do RELEASE="${release:0:7}" scenarios stress/partial/checks:rolling-upgrade || return 1; done
+    RELEASE="${release:0:7}" ensembles retained.py
 }
 step_saturation() { scenarios stress/partial/checks:saturation; }
 

@@ -328,7 +328,7 @@ impl Arbiter {
         };
 
         let is_prefix = leaders.as_ref().is_some_and(|it| it.relation_to(&self.state.lineage) == Relation::Contains);
-        let prefix_of = (is_intact && is_prefix).then_some(zxid);
+        let prefix_of = (is_intact && is_prefix && !is_only_copy && self.standalone.is_none()).then_some(zxid);
 
         self.finding = None;
         self.position.witness = None;

@@ -25,6 +25,7 @@ pub use format::snapshot_reader::{BadSnapshot, STREAM_END, SnapshotSummary, read
 pub use format::snapshot_writer::{SnapshotWriter, WRITE_SNAPSHOT, encode_node, encode_tables};
 pub(crate) use format::torn_tail::{Flaw, Verdict, Writer};
 pub(crate) use format::watermark::{WATERMARK, Watermark, lower_watermark};
+pub(crate) use fs::archive::Archive;
 pub use fs::directory_lock::FolderLock;
 pub use fs::dirs::{Compression, Dirs, LogName, SPACE_TO_RESTART, SnapshotName, size_below};
 pub(crate) use fs::dry_disk::DryDisk;
@@ -44,6 +45,7 @@ pub use procedures::recovery::replay::{
 };
 pub(crate) use procedures::recovery::verdict::{EpochRepair, Shortfall, misplaced_logs};
 pub(crate) use procedures::replace::{KEPT_REASON, kept};
+pub(crate) use procedures::retire::archived_lineage;
 pub use procedures::snapshot_schedule::SnapshotPolicy;
 #[cfg(test)]
 pub(crate) use procedures::supersede::INCOMPLETE;

@@ -313,10 +313,8 @@ impl Walk {
             }
             // `logs_in` checks for gaps between files.
             Some(before) if self.report.range.is_some() && !follows(before, zxid) => {
-                self.add_finding(
-                    Level::Risk,
-                    format!("offset {offset}: transactions between {before} and {zxid} are missing"),
-                );
+                let text = format!("offset {offset}: transactions between {before} and {zxid} are missing");
+                self.report.findings.push(Finding::new(Level::Risk, text).category(Category::Gap(before)));
             }
             _ => {}
         }

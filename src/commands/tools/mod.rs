@@ -17,6 +17,7 @@ mod preflight;
 mod purge;
 mod recover;
 mod snapshot;
+mod timeline;
 mod tool_disk;
 mod txnlog;
 mod user;
@@ -34,7 +35,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::config::Properties;
-use crate::disk::{Dirs, Disk, LogName, Privacy, RealDisk, SnapshotName};
+use crate::disk::markers::{Record, STATE_COPY};
+use crate::disk::{Dirs, Disk, LogName, Privacy, RealDisk, SnapshotName, WATERMARK};
 use crate::wire::proto::Zxid;
 
 use crate::state::tree::OwnerRules;
@@ -75,7 +77,8 @@ pub(crate) enum Command {
     /// List who changed a znode or its subtree, when, and to what.
     ///
     /// Reads the transaction logs of a data directory or a backup. Each line has the time, the zxid, the session, the
-    /// operation and the path. Exit code 0: the logs are complete, 1: they have gaps or cannot be read.
+    /// operation and the path. Exit code 0: the list is complete, 1: the logs have gaps or damage in the
+    /// requested period.
     History(history::History),
     /// Put a deleted or changed subtree back into the running ensemble.
     ///
@@ -172,6 +175,7 @@ fn refuse_without_log(named: &Path, dirs: &Dirs, log_dir: Option<&Path>, option:
         && named.is_dir()
         && dirs.logs == dirs.snapshots
         && dirs.list_logs(&RealDisk).is_ok_and(|logs| logs.is_empty())
+        && !awaits_first_log(dirs)
     {
         let advice = match named.file_name().filter(|_| named.parent().is_some_and(|it| it.ends_with("version-2"))) {
             Some(name) => format!(
@@ -184,6 +188,13 @@ fn refuse_without_log(named: &Path, dirs: &Dirs, log_dir: Option<&Path>, option:
         return Err(Failure::new(format!("{}: no transaction log found: {advice}", dirs.logs.display())));
     }
     Ok(())
+}
+
+/// Whether the state record shows that a member keeps its logs in this directory, and has none since a SNAP sync.
+fn awaits_first_log(dirs: &Dirs) -> bool {
+    let record = Record::read(&RealDisk, dirs);
+    let has = |name| dirs.logs.join(name).is_file();
+    record.markers.state.is_some() && record.files.log_dir.is_none() && has(STATE_COPY) && !has(WATERMARK)
 }
 
 fn holds_data(dir: &Path) -> Result<bool, Failure> {

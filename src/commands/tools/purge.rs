@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::output::{Failure, Output, print_diagnostic};
 use crate::commands::tools::installation::{default_config, names_config, parse_path};
-use crate::disk::{self, Dirs, RETAIN_MIN, RealDisk};
+use crate::disk::{self, Archive, Dirs, RETAIN_MIN, RealDisk};
 
 const USAGE: &str = "\
 Usage:
@@ -73,7 +73,7 @@ fn target_dirs(args: &Purge) -> Result<Dirs, Failure> {
     }
 
     let has_one_kind = dirs.list_logs(&RealDisk)?.is_empty() != dirs.list_snapshots(&RealDisk)?.is_empty();
-    if has_one_kind && named.is_dir() && args.snap_dir.is_none() {
+    if has_one_kind && named.is_dir() && args.snap_dir.is_none() && !super::awaits_first_log(&dirs) {
         print_diagnostic(&format!(
             "{dirs} does not have both snapshots and transaction logs, so no log is purged. If zoo.cfg has a dataLogDir, \
              pass zoo.cfg instead of the directory"
@@ -85,7 +85,9 @@ fn target_dirs(args: &Purge) -> Result<Dirs, Failure> {
 /// The modification time of each file, in Java's format.
 fn changes(dirs: &Dirs) -> HashMap<PathBuf, String> {
     let read = |dir: &PathBuf| std::fs::read_dir(dir).ok();
-    let files = [&dirs.snapshots, &dirs.logs].into_iter().filter_map(read).flatten().flatten();
+    let archives = Archive::list(&RealDisk, dirs).unwrap_or_default();
+    let all = Vec::from_iter(archives.iter().map(|archive| archive.dirs(dirs)).chain([dirs.clone()]));
+    let files = all.iter().flat_map(Dirs::distinct).filter_map(read).flatten().flatten();
     let changed = |path: PathBuf| {
         let at = jiff::Timestamp::try_from(path.metadata().ok()?.modified().ok()?).ok()?;
         let at = at.to_zoned_datetime(jiff::tz::TimeZone::system());

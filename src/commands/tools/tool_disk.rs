@@ -35,10 +35,6 @@ impl ToolDisk for RealDisk {
         super::keep_private(dir, Privacy::of_data(like));
     }
 
-    fn remove_empty_dir(&self, dir: &Path) {
-        let _ = fs::remove_dir(dir);
-    }
-
     fn with_progress<R: Read>(&self, snapshot: R, bytes: u64) -> impl Read {
         ProgressReader::new(snapshot, bar("loading", bytes))
     }

@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use super::archive::Archive;
 use super::error::StoreError;
 use super::real_disk::RealDisk;
 use super::set_aside::superseded;
@@ -125,6 +126,11 @@ impl Dirs {
     /// The `version-2` directories below `dataDir` and, if it is set, `dataLogDir`.
     pub fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Self {
         Dirs { snapshots: data_dir.join(VERSION), logs: data_log_dir.unwrap_or(data_dir).join(VERSION) }
+    }
+
+    /// Both directories, or one if they are the same.
+    pub(crate) fn distinct(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.snapshots].into_iter().chain((self.logs != self.snapshots).then_some(&self.logs))
     }
 
     /// Creates missing directories if `autocreate` is set. Creates nothing if [`Dirs::check`] fails.
@@ -329,7 +335,7 @@ impl Dirs {
         parents
     }
 
-    /// The disk usage of the logs and snapshots, including superseded ones.
+    /// The disk usage of the logs and snapshots, including superseded and archived ones.
     pub fn sizes<D: Disk>(&self, disk: &D) -> Result<Sizes, StoreError> {
         let mut sizes = Sizes::default();
         for log in self.list_log_files(disk)? {
@@ -341,6 +347,13 @@ impl Dirs {
         for path in superseded(disk, self)? {
             let is_log = path.file_name().is_some_and(|name| name.to_string_lossy().contains("-log."));
             *(if is_log { &mut sizes.logs } else { &mut sizes.snapshots }) += length(disk, &path)?;
+        }
+
+        for archive in Archive::list(disk, self)? {
+            // A purge may be removing it.
+            let archived = archive.existing_dirs(disk, self).sizes(disk).unwrap_or_default();
+            sizes.snapshots += archived.snapshots;
+            sizes.logs += archived.logs;
         }
         Ok(sizes)
     }

@@ -5,6 +5,7 @@
 //! directory entry. After a failed fsync the unsynced data may be lost, even if a later fsync of the same file
 //! succeeds.
 
+pub(super) mod archive;
 pub(super) mod directory_lock;
 pub(super) mod dirs;
 pub(super) mod dry_disk;
@@ -50,6 +51,14 @@ pub trait Disk: Clone + Send + Sync + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Names of the files of a directory, in no order.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
+    /// Names of the subdirectories of a directory, in no order.
+    #[doc(hidden)]
+    fn list_subdirectories(&self, _dir: &Path) -> io::Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+    /// Removes a directory if it is empty and this user may do so.
+    #[doc(hidden)]
+    fn remove_empty_dir(&self, _dir: &Path) {}
     /// Whether the path exists and is a directory.
     fn is_dir(&self, dir: &Path) -> bool;
     /// Whether the path exists and is a regular file.

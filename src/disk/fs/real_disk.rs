@@ -13,6 +13,20 @@ use crate::os::platform;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealDisk;
 
+fn names_in(dir: &Path, is_wanted: fn(&fs::FileType) -> bool) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        // Data files have ASCII names, so a name that is not UTF-8 can be skipped.
+        if is_wanted(&entry.file_type()?)
+            && let Ok(name) = entry.file_name().into_string()
+        {
+            names.push(name);
+        }
+    }
+    Ok(names)
+}
+
 impl Disk for RealDisk {
     type File = File;
 
@@ -64,17 +78,15 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            // Data files have ASCII names, so a name that is not UTF-8 can be skipped.
-            if !entry.file_type()?.is_dir()
-                && let Ok(name) = entry.file_name().into_string()
-            {
-                names.push(name);
-            }
-        }
-        Ok(names)
+        names_in(dir, |kind| !kind.is_dir())
+    }
+
+    fn list_subdirectories(&self, dir: &Path) -> io::Result<Vec<String>> {
+        names_in(dir, fs::FileType::is_dir)
+    }
+
+    fn remove_empty_dir(&self, dir: &Path) {
+        let _ = fs::remove_dir(dir);
     }
 
     fn is_dir(&self, dir: &Path) -> bool {

@@ -1,12 +1,13 @@
 //! Takes data files out of use: removes them, or renames them with a prefix that no server reads, so that an operator
 //! can still recover their content. The callers decide which files.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::Disk;
 use super::dirs::Dirs;
 use super::error::StoreError;
+use super::{Disk, folder_of};
 
 /// The name prefix of files that another history has replaced.
 pub const SUPERSEDED: &str = "superseded-";
@@ -20,20 +21,37 @@ pub(crate) fn discarded_log_path(log: &Path) -> PathBuf {
 
 /// Durably renames a file with `prefix`, which removes it from this server's history.
 pub(crate) fn set_aside<D: Disk>(disk: &D, dir: &Path, name: &str, prefix: &str) -> Result<(), StoreError> {
-    let path = dir.join(name);
-    match disk.rename(&path, &dir.join(format!("{prefix}{name}"))) {
-        // A concurrent purge has removed the file.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        renamed => renamed.map_err(StoreError::io(&path, "rename the file"))?,
+    move_batch(disk, &[(dir.join(name), dir.join(format!("{prefix}{name}")))])
+}
+
+/// Renames each file to its second path, and then fsyncs each directory once. Creates missing subdirectories. A power
+/// cut may undo any subset of the moves.
+pub(crate) fn move_batch<D: Disk>(disk: &D, moves: &[(PathBuf, PathBuf)]) -> Result<(), StoreError> {
+    let sources = BTreeSet::from_iter(moves.iter().map(|(from, _)| folder_of(from)));
+    let targets = &BTreeSet::from_iter(moves.iter().map(|(_, to)| folder_of(to))) - &sources;
+    for dir in targets.iter().filter(|dir| !disk.is_dir(dir)) {
+        disk.create_dir(dir).map_err(StoreError::io(dir, "create the directory"))?;
+        sync_dir(disk, &folder_of(dir))?;
     }
+
+    for (from, to) in moves {
+        match disk.rename(from, to) {
+            // A concurrent purge has removed the file.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !disk.is_file(from) => {}
+            renamed => renamed.map_err(StoreError::io(from, "rename the file"))?,
+        }
+    }
+    targets.iter().chain(&sources).try_for_each(|dir| sync_dir(disk, dir))
+}
+
+pub(crate) fn sync_dir<D: Disk>(disk: &D, dir: &Path) -> Result<(), StoreError> {
     disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
 }
 
 /// The paths of all `superseded-*` files.
 pub(crate) fn superseded<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Vec<PathBuf>, StoreError> {
     let mut found = Vec::new();
-    let both = [&dirs.snapshots, &dirs.logs];
-    for dir in &both[..if dirs.snapshots == dirs.logs { 1 } else { 2 }] {
+    for dir in dirs.distinct() {
         let names = disk.list(dir).map_err(StoreError::io(dir, "list the directory"))?;
         found.extend(names.into_iter().filter(|name| name.starts_with(SUPERSEDED)).map(|name| dir.join(name)));
     }
@@ -51,5 +69,5 @@ pub(crate) fn remove<D: Disk>(disk: &D, path: &Path) -> Result<(), StoreError> {
 /// Removes a file and fsyncs its directory.
 pub(crate) fn remove_durably<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<(), StoreError> {
     remove(disk, &dir.join(name))?;
-    disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))
+    sync_dir(disk, dir)
 }

@@ -89,6 +89,8 @@ struct State {
     /// The number of mutating calls until the power fails; `None` if no failure is scheduled.
     fuse: Option<u64>,
     dead: bool,
+    /// The fsyncs of files and directories.
+    syncs: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,6 +174,7 @@ impl SimDisk {
             boot: 0,
             fuse: None,
             dead: false,
+            syncs: 0,
         };
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
@@ -242,6 +245,7 @@ impl SimDisk {
             boot: 0,
             fuse: None,
             dead: false,
+            syncs: 0,
         };
         SimDisk { state: Arc::new(Mutex::new(fork)) }
     }
@@ -266,6 +270,21 @@ impl SimDisk {
     pub(crate) fn protect(&self, path: &Path) {
         let id = self.file_id(path).expect("the file exists");
         self.lock().inodes.get_mut(&id).expect("a name has an inode").read_only = true;
+    }
+
+    #[cfg(test)]
+    pub(crate) fn syncs(&self) -> u64 {
+        self.lock().syncs
+    }
+
+    /// Like [`SimDisk::power_cut`], on a file system that writes the changes of a directory in any order.
+    #[cfg(test)]
+    pub(crate) fn unordered_power_cut(&self) {
+        {
+            let State { name_changes, random, .. } = &mut *self.lock();
+            name_changes.retain(|_| random.random_bool(0.6));
+        }
+        self.power_cut();
     }
 
     /// Bytes of all files together.
@@ -540,6 +559,25 @@ impl Disk for SimDisk {
         Ok(state.names.files().filter_map(|(path, _)| name(path)).collect())
     }
 
+    fn list_subdirectories(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let state = self.lock();
+        state.alive()?;
+
+        let dirs = state.names.0.iter().filter(|(_, entry)| **entry == Entry::Dir).map(|(path, _)| Path::new(path));
+        let inside = dirs.filter(|path| path.parent() == Some(dir));
+        Ok(inside.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect())
+    }
+
+    fn remove_empty_dir(&self, dir: &Path) {
+        let mut state = self.lock();
+        let is_empty = !state.names.0.keys().any(|path| Path::new(path).parent() == Some(dir));
+
+        if is_empty && state.names.get(dir) == Some(&Entry::Dir) && state.change().is_ok() {
+            state.sync_names(dir);
+            state.change_names(vec![(dir.to_owned(), None)]);
+        }
+    }
+
     fn is_dir(&self, dir: &Path) -> bool {
         matches!(self.lock().names.get(dir), Some(Entry::Dir))
     }
@@ -568,6 +606,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.change()?;
+        state.syncs += 1;
         state.sync_names(dir);
         Ok(())
     }
@@ -596,6 +635,7 @@ impl SimFile {
     fn sync_with(&self, sync: impl FnOnce(&mut Inode)) -> io::Result<()> {
         self.with(|state, inode| {
             state.change()?;
+            state.syncs += 1;
             if state.faults.sync_error > 0.0 && state.random.random_bool(state.faults.sync_error) {
                 state.counts.sync_errors += 1;
                 inode.fail_sync(&mut state.random);

@@ -47,7 +47,7 @@ impl<D: Disk> Storage<D> {
     }
 }
 
-/// Frees space by removing the files that a SNAP or TRUNC sync has superseded.
+/// Frees space by removing the files that a repair or a sync has superseded. Archives stay.
 pub(crate) fn free_superseded(disk: &impl Disk, dirs: &Dirs) {
     match disk::forget_superseded(disk, dirs) {
         Ok(files) if files.is_empty() => {}

@@ -17,6 +17,7 @@ mod record;
 pub(super) mod recovery;
 pub(super) mod replace;
 mod rescue;
+pub(super) mod retire;
 mod scrub;
 mod snapshot;
 mod snapshot_pacing;

@@ -4,10 +4,11 @@
 
 use super::Storage;
 use super::recovery::replay::looks_whole;
-use super::supersede::forget_outdated;
+use super::retire::{DataFile, remove_archive};
+use super::supersede::{forget_outdated, is_installing};
 use crate::config::Config;
 use crate::disk::fs::set_aside::remove;
-use crate::disk::{Dirs, Disk, StoreError, markers};
+use crate::disk::{Archive, Dirs, Disk, StoreError, markers};
 use crate::os::locked;
 use crate::wire::proto::Zxid;
 use std::time::Duration;
@@ -29,18 +30,60 @@ pub struct Purged {
 
 /// Retains the `retain` newest snapshots that pass [`looks_whole`], and every log that may hold a transaction after the
 /// oldest of them. Removes nothing if there is no such snapshot. Superseded files are removed once [`RETAIN_MIN`]
-/// snapshots are newer.
+/// snapshots are newer. The files in the subdirectories `history-*` count as the oldest ones, and their names in the
+/// result include that subdirectory.
 pub fn purge<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<Purged, StoreError> {
     markers::refuse_unfinished_rescue(disk, dirs)?;
+    let retain = retain.max(RETAIN_MIN);
+    // Listed first, so that the files which a concurrent sync moves are not counted twice.
+    let mut archives = Archive::list(disk, dirs)?;
+    if is_installing(disk, dirs) {
+        archives.pop();
+    }
+
+    let (mut purged, mut retained) = purge_directory(disk, dirs, retain)?;
+    if retained == 0 {
+        return Ok(purged);
+    }
+
+    for archive in archives.into_iter().rev() {
+        let files = archive.existing_dirs(disk, dirs);
+        let (removed, kept) = match retain - retained {
+            0 => (purge_archive(disk, &files)?, 0),
+            rest => purge_directory(disk, &files, rest)?,
+        };
+        retained += kept;
+
+        let in_archive = |name: &String| format!("{}/{name}", archive.name());
+        purged.snapshots.extend(removed.snapshots.iter().map(in_archive));
+        purged.logs.extend(removed.logs.iter().map(in_archive));
+    }
+
+    let outdated = forget_outdated(disk, dirs)?;
+    purged.logs.extend(outdated.iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())));
+    Ok(purged)
+}
+
+fn purge_archive<D: Disk>(disk: &D, archive: &Dirs) -> Result<Purged, StoreError> {
+    let (snapshots, logs) = DataFile::list(disk, archive)?;
+    snapshots.iter().chain(&logs).try_for_each(|file| remove(disk, &file.path_in(archive)))?;
+    remove_archive(disk, archive)?;
+
+    let names = |files: Vec<DataFile>| files.into_iter().map(|file| file.name).collect();
+    Ok(Purged { snapshots: names(snapshots), logs: names(logs) })
+}
+
+/// Also returns the number of retained snapshots.
+fn purge_directory<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<(Purged, usize), StoreError> {
     let mut purged = Purged::default();
     let mut kept = Vec::new();
     let snapshots = dirs.list_snapshots(disk)?;
     for snapshot in &snapshots {
-        if kept.len() < retain.max(RETAIN_MIN) && looks_whole(disk, dirs, snapshot).unwrap_or(false) {
+        if kept.len() < retain && looks_whole(disk, dirs, snapshot).unwrap_or(false) {
             kept.push(snapshot.zxid);
         }
     }
-    let (Some(newest), Some(oldest)) = (kept.first().copied(), kept.last().copied()) else { return Ok(purged) };
+    let (Some(newest), Some(oldest)) = (kept.first().copied(), kept.last().copied()) else { return Ok((purged, 0)) };
     purged.snapshots.extend(snapshots.into_iter().filter(|old| old.zxid < oldest).map(|old| old.name));
     // Oldest first. The snapshot of a Java server's SNAP sync is the only sign that the logs before it end in a gap,
     // and a DIFF sync trusts the logs from the oldest snapshot on (`Dirs::copies_known_from`).
@@ -57,9 +100,12 @@ pub fn purge<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<Purged, St
         remove(disk, &dirs.logs.join(&log.name))?;
         purged.logs.push(log.name);
     }
-    let outdated = forget_outdated(disk, dirs)?;
-    purged.logs.extend(outdated.iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())));
-    Ok(purged)
+    Ok((purged, kept.len()))
+}
+
+fn count_snapshots<D: Disk>(disk: &D, dirs: &Dirs) -> usize {
+    let archives = Archive::list(disk, dirs).unwrap_or_default().into_iter().map(|it| it.existing_dirs(disk, dirs));
+    archives.chain([dirs.clone()]).map(|dirs| dirs.list_snapshots(disk).map_or(0, |snapshots| snapshots.len())).sum()
 }
 
 /// The keys `autopurge.*`.
@@ -121,7 +167,7 @@ impl<D: Disk> PurgeJob<D> {
     /// Returns whether another step is needed. The last step logs the result.
     pub(crate) fn step(&mut self, has_time: bool) -> bool {
         let Storage { disk, dirs, .. } = &self.storage;
-        let present = || dirs.list_snapshots(disk).map_or(0, |snapshots| snapshots.len());
+        let present = || count_snapshots(disk, dirs);
         self.keep = if has_time { self.keep.min(present()).saturating_sub(1).max(self.retain) } else { self.retain };
         let step = purge(disk, dirs, self.keep).inspect_err(|error| tracing::error!(%error, "autopurge failed"));
         let (Ok(step), purged) = (step, &mut self.purged) else { return false };

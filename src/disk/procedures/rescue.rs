@@ -247,7 +247,7 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Moves files durably. The fsyncs also cover the moves of an earlier, interrupted process.
-    pub(super) fn move_files(&self, names: &BTreeSet<String>, from: &Path, to: &Path) -> Result<(), StoreError> {
+    fn move_files(&self, names: &BTreeSet<String>, from: &Path, to: &Path) -> Result<(), StoreError> {
         if !self.disk.is_dir(to) {
             if names.is_empty() {
                 return Ok(());

@@ -2,10 +2,9 @@
 //! of use. It checks checksums and the order of zxids, and builds no tree. Must not depend on a clock: the driver
 //! paces the steps, and discards a pass during which the server has replaced files.
 
+use super::retire::{DataFile, archive_for, bound_superseded, retire};
 use super::{Damage, Storage};
-use crate::disk::{
-    Decompress, Disk, DiskFile, EpochFile, LogName, SUPERSEDED, SnapshotName, StoreError, Watermark, folder_of,
-};
+use crate::disk::{Decompress, Disk, DiskFile, EpochFile, LogName, SnapshotName, StoreError, Watermark};
 use crate::wire::proto::Zxid;
 use simd_adler32::Adler32;
 use std::io::{self, Read};
@@ -95,26 +94,22 @@ impl<D: Disk> Storage<D> {
     /// begin at or before `closed`.
     ///
     /// Recovery also reads the last log that begins before the snapshot, so a damaged log cannot stay. All older files
-    /// are renamed too, because a gap in the logs could reach a learner in a DIFF.
+    /// move to an archive, because a gap in the logs could reach a learner in a DIFF.
     pub(crate) fn retire_damaged(&self, findings: &Findings, fresh: &Path, closed: Zxid) -> Result<(), StoreError> {
         let Storage { disk, dirs, .. } = self;
-        let is_damaged = |path: &PathBuf| findings.snapshot.as_ref().is_some_and(|damage| damage.path == *path);
-        let snapshots = dirs.list_snapshots(disk)?.into_iter().rev().map(|file| dirs.snapshots.join(file.name));
-        let mut files =
-            Vec::from_iter(snapshots.filter(|path| path != fresh && (findings.log.is_some() || is_damaged(path))));
-        if findings.log.is_some() {
-            let logs = dirs.list_logs(disk)?.into_iter().filter(|log| log.zxid <= closed);
-            files.extend(logs.map(|log| dirs.logs.join(log.name)));
-        }
-        // Rename the oldest first, each durably before the next, so that a crash leaves no gap.
-        for path in files {
-            let name = format!("{SUPERSEDED}{}", path.file_name().unwrap_or_default().display());
-            let renamed = disk.rename(&path, &path.with_file_name(name));
-            renamed
-                .and_then(|()| disk.sync_dir(&folder_of(&path)))
-                .map_err(StoreError::io(&path, "rename the file"))?;
-        }
-        Ok(())
+        let is_damaged =
+            |file: &DataFile| findings.snapshot.iter().chain(&findings.log).any(|it| it.path == file.path_in(dirs));
+        let (mut snapshots, mut logs) = DataFile::list(disk, dirs)?;
+        let archive = archive_for(disk, dirs, snapshots.last().map_or(closed, |newest| newest.zxid))?;
+
+        snapshots.retain(|file| file.path_in(dirs) != fresh && (findings.log.is_some() || is_damaged(file)));
+        logs.retain(|file| findings.log.is_some() && file.zxid <= closed);
+        bound_superseded(disk, dirs)?;
+
+        // The oldest go first, so that a crash leaves no gap after the damage.
+        let batches = [&snapshots, &logs].map(|files| files.chunk_by(|a, b| is_damaged(a) == is_damaged(b)));
+        let target = |file: &DataFile| if is_damaged(file) { file.superseded_in(dirs) } else { file.path_in(&archive) };
+        retire(disk, dirs, batches.into_iter().flatten(), target)
     }
 }
 

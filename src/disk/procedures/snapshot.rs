@@ -6,7 +6,7 @@ use super::progress::Stage;
 use super::snapshot_pacing::Pace;
 use crate::config::SnapshotCompression;
 use crate::disk::markers::SnapshotId;
-use crate::disk::{self, Compression, Disk, STREAM_END, SnapshotWriter, StoreError, encode_node, encode_tables};
+use crate::disk::{Compression, Disk, STREAM_END, SnapshotWriter, StoreError, encode_node, encode_tables};
 use crate::mutant::{self, Mutant};
 use crate::state::tree::{SnapshotWalk, Tree};
 use crate::wire::proto::Zxid;
@@ -214,13 +214,6 @@ impl<D: Disk> SnapshotJob<D> {
         };
         self.record_last_write(&attempt, end, tree);
         let snapshot = self.finish(attempt, end)?;
-        if !self.is_partial {
-            match disk::forget_outdated(&self.storage.disk, &self.storage.dirs) {
-                Ok(files) if files.is_empty() => {}
-                Ok(files) => tracing::info!(?files, "removed outdated files that a SNAP or TRUNC sync had superseded"),
-                Err(error) => tracing::warn!(%error, "cannot remove the files that a SNAP or TRUNC sync superseded"),
-            }
-        }
         Ok(Some(snapshot))
     }
 

@@ -1,18 +1,18 @@
-//! Replaces a member's history during a SNAP sync: renames its old logs and snapshots to `superseded-*`, which no
-//! server reads. Two marker files make this safe against a crash at any point.
+//! Replaces a member's history during a SNAP sync: moves its old logs and snapshots to an archive, which no server
+//! reads. Two marker files make this safe against a crash at any point.
 //!
 //! Left in place, the old logs would appear to continue into the new history, because the first transaction of an epoch
 //! may follow any zxid. Recovery or a DIFF sync could then deliver transactions that were never committed
-//! (ZOOKEEPER-2846 and related bugs). The renamed files are kept for a while: if the leader has lost its data, they may
-//! be the only remaining copy.
+//! (ZOOKEEPER-2846 and related bugs).
 
 use super::purge::RETAIN_MIN;
+use super::retire::{DataFile, Division, archive_for, bound_superseded, retire};
 use crate::disk::format::log_reader::HEADER;
 use crate::disk::format::snapshot_reader::SnapshotSummary;
 use crate::disk::format::watermark;
-use crate::disk::fs::dirs::{Dirs, LogName, SPACE_TEST, SnapshotName, length};
+use crate::disk::fs::dirs::{Dirs, LogName, SPACE_TEST, SnapshotName};
 use crate::disk::fs::error::StoreError;
-use crate::disk::fs::set_aside::{CUT, SUPERSEDED, remove, remove_durably, set_aside, superseded};
+use crate::disk::fs::set_aside::{CUT, SUPERSEDED, remove, set_aside, superseded};
 use crate::disk::fs::{Disk, DiskFile, copy_data, read_small, replace_small};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
@@ -25,44 +25,45 @@ use std::path::{Path, PathBuf};
 /// After a power cut during this call, recovery finds either that snapshot or an old one, followed by a gapless prefix
 /// of the later logs, and finishes the renaming.
 pub fn supersede<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+    retire_all_but(disk, dirs, zxid, Some(Zxid::ZERO))
+}
+
+/// Like [`supersede`], but moves the files to an archive. What an unfinished earlier sync has left is superseded, and
+/// so is the empty database of a new member.
+pub(super) fn archive_history<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+    let (snapshots, logs) = DataFile::list(disk, dirs)?;
+    let is_new = logs.is_empty() && snapshots.iter().all(|snapshot| [Zxid::ZERO, zxid].contains(&snapshot.zxid));
+
+    let superseded_from = if is_new { Some(Zxid::ZERO) } else { earlier_incomplete(disk, dirs, zxid)? };
+    retire_all_but(disk, dirs, zxid, superseded_from)
+}
+
+fn earlier_incomplete<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<Option<Zxid>, StoreError> {
+    Ok(read_marker(disk, dirs, INCOMPLETE)?.into_iter().flatten().find(|marked| *marked != zxid))
+}
+
+fn retire_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, superseded_from: Option<Zxid>) -> Result<(), StoreError> {
     watermark::forget(disk, dirs)?;
+    let mut files = Division::at(disk, dirs, zxid)?;
+    files.snapshots.retain(|snapshot| snapshot.zxid != zxid);
+    let batches = Vec::from_iter(files.old_batches().chain(files.live_batches()));
+
+    let is_superseded = |file: &DataFile| superseded_from.is_some_and(|from| file.zxid >= from);
+    if batches.iter().copied().flatten().any(is_superseded) {
+        bound_superseded(disk, dirs)?;
+    }
+
+    let archive = archive_for(disk, dirs, zxid)?;
+    let target = |file: &DataFile| if is_superseded(file) { file.superseded_in(dirs) } else { file.path_in(&archive) };
     if !mutant::is(Mutant::LogsBeforeCopyStay) {
-        supersede_all_but(disk, dirs, zxid)?;
+        retire(disk, dirs, batches, target)?;
     }
     remove(disk, &dirs.snapshots.join(BEGUN))
 }
 
-fn supersede_all_but<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
-    // Process the newest first, each durably before the next, so that a crash leaves no gap.
-    let logs = dirs.list_log_files(disk)?.into_iter().rev().map(|log| (&dirs.logs, log.name));
-    let snapshots = dirs.list_snapshots(disk)?.into_iter().filter(|snapshot| snapshot.zxid != zxid);
-    let files: Vec<_> = logs.chain(snapshots.map(|snapshot| (&dirs.snapshots, snapshot.name))).collect();
-    let current_bytes =
-        files.iter().try_fold(0, |sum, (dir, name)| Ok::<_, StoreError>(sum + length(disk, &dir.join(name))?))?;
-    let mut aside = Vec::new();
-    for path in superseded(disk, dirs)? {
-        if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(CUT)) {
-            aside.push((zxid_of(&path), length(disk, &path)?, path));
-        }
-    }
-    // After several SNAP syncs in a row, the data from before the first is the one worth keeping. Much smaller data is
-    // deleted, so that it does not displace those files.
-    if current_bytes < aside.iter().map(|(_, size, _)| *size).max().unwrap_or(0) / 2 {
-        return files.iter().try_for_each(|(dir, name)| remove_durably(disk, dir, name));
-    }
-    aside.sort();
-    let mut kept: u64 = aside.iter().map(|(_, size, _)| size).sum();
-    let is_snapshot = |path: &Path| path.file_name().is_some_and(|name| name.to_string_lossy().contains("snapshot."));
-    let newest = aside.iter().rev().find(|(.., path)| is_snapshot(path)).map(|(zxid, ..)| *zxid);
-    for (zxid, size, path) in aside {
-        // Bound the disk usage by removing the oldest superseded files, but keep the newest snapshot and the files
-        // after it.
-        if kept > 2 * current_bytes && newest.is_none_or(|newest| zxid < newest) {
-            remove(disk, &path)?;
-            kept -= size;
-        }
-    }
-    files.iter().try_for_each(|(dir, name)| set_aside(disk, dir, name, SUPERSEDED))
+/// Whether a SNAP sync may be moving files.
+pub(super) fn is_installing<D: Disk>(disk: &D, dirs: &Dirs) -> bool {
+    disk.is_file(&dirs.snapshots.join(BEGUN))
 }
 
 /// Renames the fuzzy snapshot `base` if an interrupted [`supersede`] has left it without the logs that complete it.
@@ -96,7 +97,7 @@ fn interrupted_install<D: Disk>(disk: &D, dirs: &Dirs) -> Result<Option<Zxid>, S
     Ok(dirs.list_snapshots(disk)?.iter().any(|snapshot| snapshot.zxid == copy).then_some(copy))
 }
 
-/// Finishes an interrupted [`supersede`], whichever history recovery has loaded. Renames the snapshots before `base`,
+/// Finishes an interrupted [`supersede`], whichever history recovery has loaded. Retires the snapshots before `base`,
 /// which was loaded, and the logs before the one with `first`, the first replayed transaction. Returns their names.
 ///
 /// Those files may belong to another history, which the logs of the next epoch would appear to continue. The files that
@@ -107,37 +108,45 @@ pub(super) fn finish_interrupted<D: Disk>(
     base: &SnapshotName,
     first: Option<Zxid>,
 ) -> Result<Vec<String>, StoreError> {
-    if !disk.is_file(&dirs.snapshots.join(BEGUN)) {
+    if !is_installing(disk, dirs) {
         return Ok(Vec::new());
     }
-    let mut files = Vec::new();
+
+    let mut names = Vec::new();
     if let Some(copy) = interrupted_install(disk, dirs)?.filter(|_| !mutant::is(Mutant::CutOffCopyStays)) {
-        files = files_before(disk, dirs, base, first)?;
+        let (snapshots, logs) = files_before(disk, dirs, base, first)?;
         // Rename the leader's snapshot last: as long as it exists, the next start resumes this procedure.
-        files.sort_by_key(|(_, name)| SnapshotName::parse(name).is_some_and(|snapshot| snapshot.zxid == copy));
+        let (leaders, snapshots): (Vec<_>, Vec<_>) = snapshots.into_iter().partition(|file| file.zxid == copy);
+
+        // An archive must not hold files from both sides of the gap.
+        let end = earlier_incomplete(disk, dirs, copy)?.map_or(copy, |earlier| earlier.min(copy));
+        let archive = archive_for(disk, dirs, copy)?;
+        let target = |file: &DataFile| if file.zxid < end { file.path_in(&archive) } else { file.superseded_in(dirs) };
+
+        // A start opens the last of these logs, so it must not find an older one, which may be damaged, in its place.
+        let (older, last) = logs.split_at(logs.len().saturating_sub(1));
+        retire(disk, dirs, [&snapshots[..], older, last, &leaders[..]], target)?;
+        names.extend(logs.into_iter().chain(snapshots.into_iter().rev()).chain(leaders).map(|file| file.name));
     }
-    files.iter().try_for_each(|(dir, name)| set_aside(disk, dir, name, SUPERSEDED))?;
     remove(disk, &dirs.snapshots.join(BEGUN))?;
-    Ok(files.into_iter().map(|(_, name)| name).collect())
+    Ok(names)
 }
 
-/// The directories and names of the snapshots before `base`, and of the logs before the one that contains `first`.
-/// Without `first`, all logs are included.
-fn files_before<'a, D: Disk>(
+/// The snapshots before `base`, and the logs before the one that contains `first`. Without `first`, all logs are
+/// included.
+fn files_before<D: Disk>(
     disk: &D,
-    dirs: &'a Dirs,
+    dirs: &Dirs,
     base: &SnapshotName,
     first: Option<Zxid>,
-) -> Result<Vec<(&'a PathBuf, String)>, StoreError> {
-    let mut snapshots = dirs.list_snapshots(disk)?;
-    snapshots.retain(|snapshot| snapshot.zxid <= base.zxid && snapshot != base);
-    let mut logs = dirs.list_log_files(disk)?;
+) -> Result<(Vec<DataFile>, Vec<DataFile>), StoreError> {
+    let (mut snapshots, mut logs) = DataFile::list(disk, dirs)?;
+    snapshots.retain(|snapshot| snapshot.zxid <= base.zxid && snapshot.name != base.name);
     if let Some(first) = first {
         let read_from = logs.iter().map(|log| log.zxid).filter(|zxid| *zxid <= first).max();
         logs.retain(|log| Some(log.zxid) < read_from);
     }
-    let logs = logs.into_iter().map(|log| (&dirs.logs, log.name));
-    Ok(logs.chain(snapshots.into_iter().map(|snapshot| (&dirs.snapshots, snapshot.name))).collect())
+    Ok((snapshots, logs))
 }
 
 /// The zxid in the name of a file that was set aside.
@@ -254,6 +263,7 @@ pub fn remove_unfinished<D: Disk>(disk: &D, dirs: &Dirs) -> Result<(), StoreErro
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::fs::dirs::length;
     use crate::disk::tests::log::{Collect, record};
     use crate::disk::{
         Compression, LogOptions, LogWriter, RecoverOptions, Recovered, SimDisk, SnapshotWriter, examine, recover,
@@ -326,7 +336,7 @@ mod tests {
         let mut writer = SnapshotWriter::begin(disk, dirs, zxid, Compression::None, &[], [].into_iter())?;
         writer.node("", None, -1, &Default::default())?;
         writer.finish(None, None)?;
-        supersede(disk, dirs, zxid)
+        archive_history(disk, dirs, zxid)
     }
 
     fn start(disk: &SimDisk, dirs: &Dirs) -> Result<Recovered, StoreError> {
@@ -338,15 +348,15 @@ mod tests {
     #[test]
     fn after_an_interrupted_snap_sync_every_snapshot_recovers_to_the_same_zxid() {
         let (mut cut_off, mut whole) = (0, 0);
-        for seed in 0..4 * 32 * 12 {
+        for seed in 0..4 * 48 * 12 {
             let (disk, dirs) = with_history(seed);
             let installed = [Zxid::new(4, 1), Zxid::new(4, 3), Zxid::new(4, 9), Zxid::new(5, 0)][seed as usize % 4];
-            disk.burn_fuse(seed / 4 % 32);
+            disk.burn_fuse(seed / 4 % 48);
             *(if install(&disk, &dirs, installed).is_ok() { &mut whole } else { &mut cut_off }) += 1;
             disk.power_cut();
             let before = examine(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default());
             // Interrupt the next start too.
-            disk.burn_fuse(seed / 128);
+            disk.burn_fuse(seed / 192);
             let _ = start(&disk, &dirs);
             disk.power_cut();
             let last = start(&disk, &dirs).expect("either history loads").last_zxid;
@@ -363,7 +373,7 @@ mod tests {
     #[test]
     fn an_interrupted_snap_sync_leaves_no_fuzzy_snapshot_without_its_logs() {
         let (mut old, mut copies) = (0, 0);
-        for seed in 0..30 * 8 {
+        for seed in 0..48 * 8 {
             let (disk, dirs) = with_history(seed);
             let (begun, seen) = (Zxid::new(6, 0), Zxid::new(6, 2));
             let mut fuzzy = SnapshotWriter::begin(&disk, &dirs, begun, Compression::None, &[], [].into_iter())
@@ -373,11 +383,11 @@ mod tests {
             fuzzy.finish(Some((seen, digest)), Some(seen)).expect("the disk has space");
             log(&disk, &dirs, &[Zxid::new(6, 1)]);
             log(&disk, &dirs, &[seen]);
-            disk.burn_fuse(seed % 30);
+            disk.burn_fuse(seed % 48);
             let _ = install(&disk, &dirs, Zxid::new(4, 5));
             disk.power_cut();
             // Interrupt the next start too.
-            disk.burn_fuse(seed / 30);
+            disk.burn_fuse(seed / 48);
             let _ = start(&disk, &dirs);
             disk.power_cut();
             let found = start(&disk, &dirs).expect("either history loads");
@@ -392,14 +402,14 @@ mod tests {
     /// power cut can roll back.
     #[test]
     fn the_recovered_state_survives_a_power_cut() {
-        for seed in 0..2 * 30 * 16 {
+        for seed in 0..2 * 48 * 16 {
             let (disk, dirs) = with_history(seed);
-            disk.burn_fuse(seed / 2 % 30);
+            disk.burn_fuse(seed / 2 % 48);
             let _ = install(&disk, &dirs, [Zxid::new(4, 4), Zxid::new(4, 9)][seed as usize % 2]);
             disk.orphan_files();
             let read = examine(&disk, &dirs, &RecoverOptions::default(), &mut Collect::default());
             let read = read.expect("either history loads").last_zxid;
-            disk.burn_fuse(seed / 60);
+            disk.burn_fuse(seed / 96);
             let started = start(&disk, &dirs).is_ok();
             disk.power_cut();
             let last = start(&disk, &dirs).expect("either history loads").last_zxid;
@@ -535,10 +545,10 @@ mod tests {
             snapshot(&disk, &dirs, installed);
             supersede(&disk, &dirs, installed).expect("the disk has space");
             let stays = disk.is_file(&dirs.snapshots.join("superseded-snapshot.300000009"));
-            assert!(stays && disk.list(&dirs.snapshots).expect("the path exists").len() == 2, "{installed}");
+            assert!(stays, "{installed}");
         }
         (8..=9).for_each(|counter| snapshot(&disk, &dirs, Zxid::new(5, counter)));
-        assert_eq!(forget_outdated(&disk, &dirs).expect("the files exist").len(), 1);
+        assert_eq!(forget_outdated(&disk, &dirs).expect("the files exist").len(), 3);
     }
 
     /// A member has had one SNAP sync and has written since. Then a leader that has lost its data syncs it again, while
@@ -600,7 +610,7 @@ mod tests {
             supersede(&disk, &dirs, Zxid::new(1, counter)).expect("the disk has space");
             aside.push(superseded(&disk, &dirs).expect("the files exist").len());
         }
-        assert_eq!(aside, [2, 3, 4, 4, 4, 4, 4]);
+        assert_eq!(aside, [2, 3, 4, 5, 5, 5, 5]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::progress::Stage;
 use super::tree_builder::build;
-use super::{Loaded, ReadTree, Snapshot, Storage};
+use super::{Loaded, ReadTree, Snapshot, Storage, retire, supersede};
 use crate::consensus::zab::{Packet, ServerId};
 use crate::disk::{self, BadSnapshot, Disk, ReadOptions, StoreError};
 use crate::mutant::{self, Mutant};
@@ -96,8 +96,6 @@ impl<D: Disk> Storage<D> {
     /// The second half of a SNAP sync: makes the received tree this server's only history. The ensemble configuration
     /// that the tree contains must have been saved. After an error the member must stop.
     pub(crate) fn install_snapshot(&self, zxid: Zxid, tree: &impl ReadTree) -> Result<Snapshot, StoreError> {
-        // Remove the files that a much earlier sync has superseded.
-        disk::forget_outdated(&self.disk, &self.dirs)?;
         disk::begin_copy(&self.disk, &self.dirs, zxid)?;
         if self.heals() {
             let present = self.dirs.list_snapshots(&self.disk)?;
@@ -112,8 +110,7 @@ impl<D: Disk> Storage<D> {
         let snapshot = self.write_snapshot(tree, true)?;
         // The Java server refuses to start on data that is newer than its epoch, and NEWLEADER may come much later.
         self.epochs(zxid)?;
-        // Transactions that the leader's history lacks were never committed, so the old files are not needed.
-        disk::supersede(&self.disk, &self.dirs, zxid)?;
+        supersede::archive_history(&self.disk, &self.dirs, zxid)?;
         Ok(snapshot)
     }
 
@@ -127,6 +124,11 @@ impl<D: Disk> Storage<D> {
             && let Err(error) = disk::markers::create_committed(&self.disk, &self.dirs)
         {
             tracing::debug!(%error, "cannot create the file for the last committed transaction");
+        }
+        if self.disk.is_file(&self.dirs.snapshots.join(supersede::INCOMPLETE))
+            && let Err(error) = retire::save_lineage(&self.disk, &self.dirs, &self.markers().lineage())
+        {
+            tracing::debug!(%error, "cannot record which of the archived transactions were committed");
         }
         let noted = self.update_record(|record| record.files.incomplete.clear());
         if let Err(error) = noted.and_then(|()| disk::end_copy(&self.disk, &self.dirs)) {

@@ -58,8 +58,8 @@ impl Driver {
             Job::WriteEpoch(file, epoch) => (self.storage.write_epoch(file, epoch), "write the epoch file"),
             Job::SaveMembership(change) => (self.save_membership(*change), "save the membership"),
             Job::SaveMemberState(state) => (self.storage.save_member_state(&state), "save the member's state"),
-            Job::SetDataAside { reason, is_only_copy } => {
-                (self.storage.set_data_aside(&reason, is_only_copy), "set the data files aside")
+            Job::SetDataAside { reason, is_only_copy, prefix_of } => {
+                (self.storage.set_data_aside(&reason, is_only_copy, prefix_of), "set the data files aside")
             }
             Job::LowerCommitted(committed) => {
                 self.lock().committed = None;

@@ -6,7 +6,8 @@ use super::history::{dump, read_backup};
 use crate::config::Ensemble;
 use crate::disk::procedures::{Loaded, Storage};
 use crate::disk::{
-    self, Dirs, Disk, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode, StoreError,
+    self, Archive, Dirs, Disk, LogName, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode,
+    StoreError,
 };
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Node, Process};
@@ -270,6 +271,20 @@ impl Check<'_> {
         files.durable = files.durable.min(zxid);
     }
 
+    /// A SNAP sync has moved these logs to an archive. In place, a Java leader would join them to the next ones (D7).
+    pub fn logs_archived(&mut self, n: usize, logs: &[LogName]) {
+        let (disk, dirs) = (&self.nodes[n].disk, self.nodes[n].storage.dirs());
+        let Ok(archives) = Archive::list(disk, dirs) else { return };
+        let is_archived =
+            |log: &LogName| archives.last().is_some_and(|it| disk.is_file(&it.dirs(dirs).logs.join(&log.name)));
+
+        // On a full disk, the snapshot may have begun with a purge, which keeps the newest log.
+        let purgeable = if self.nodes[n].storage.purges() { logs.len().saturating_sub(1) } else { 0 };
+        if let Some(log) = logs[purgeable..].iter().find(|log| !is_archived(log)) {
+            self.fail(n, format_args!("D7: a SNAP sync has not archived {}", log.name));
+        }
+    }
+
     pub fn installed(&mut self, n: usize, zxid: Zxid, leaves_old_files: bool) {
         let files = &mut self.state.files[n];
         files.adopt_snapshot(zxid);
@@ -470,6 +485,14 @@ impl Check<'_> {
             disk = rest;
         }
         Ok(())
+    }
+}
+
+/// The logs of a member, unless they follow the snapshot of an unfinished sync.
+pub fn served_logs(Node { disk, storage, .. }: &Node) -> Vec<LogName> {
+    match disk::is_incomplete(disk, storage.dirs()) {
+        Ok(false) => storage.dirs().list_logs(disk).unwrap_or_default(),
+        _ => Vec::new(),
     }
 }
 

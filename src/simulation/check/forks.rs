@@ -159,8 +159,10 @@ impl Check<'_> {
         let Some(dropped) = written.or(kept.clone()) else { return };
         let has_competitor = history.iter().any(|other| changes_znode(other) && !contains(&files.transactions, other));
         let (may_yield, zxid) = (files.may_yield, kept.as_ref().unwrap_or(&dropped).0);
-        // A snapshot has the writes of a log that was superseded earlier.
-        let is_in_use = |path: &std::path::Path| !path.to_string_lossy().contains("superseded-log");
+        // A snapshot has the writes of a log that was superseded or archived earlier.
+        let is_in_use = |path: &std::path::Path| {
+            !["superseded-log", "/history-"].iter().any(|it| path.to_string_lossy().contains(it))
+        };
         if changes_znode(&dropped) && self.nodes[n].disk.holds(&dropped.1, is_in_use) {
             files.dropped = Some(dropped);
         }

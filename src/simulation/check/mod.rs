@@ -21,7 +21,7 @@ mod report;
 mod sessions;
 mod writes;
 
-pub use files::{Files, SnapshotEnd};
+pub use files::{Files, SnapshotEnd, served_logs};
 pub use healing::Harm;
 pub use history::{Found, History, Seen, first_tree, read_backup};
 pub use model::{Step, Summary, evaluate};

@@ -6,7 +6,7 @@ use crate::consensus::zab::LinkId;
 use crate::disk::procedures::{Loaded, LogEntry, Receive, SnapshotJob, TxnLog};
 use crate::disk::{SimDisk, StoreError};
 use crate::member::{Done, Input, Job, MembershipChange};
-use crate::simulation::check::{SnapshotEnd, read_backup};
+use crate::simulation::check::{SnapshotEnd, read_backup, served_logs};
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::plan::empty_tree;
 use crate::simulation::world::World;
@@ -247,13 +247,13 @@ impl World {
             }
             Job::LowerCommitted(known) => storage.lower_committed(&known).map(|()| Done::Saved)?,
             Job::SaveMemberState(state) => storage.save_member_state(&state).map(|()| Done::Saved)?,
-            Job::SetDataAside { reason, is_only_copy } => {
-                self.risk_power_cut(p.n, 0.1, 20);
+            Job::SetDataAside { reason, is_only_copy, prefix_of } => {
+                self.risk_power_cut(p.n, 0.1, 40);
                 self.nodes[p.n].wrote_data_at = self.now;
                 p.disk.received.iter().for_each(|end| self.check().snapshot_accepted(p.n, end));
                 self.check().data_given_up(p.n, &reason, true);
                 self.reach(Situation::DataReplaced);
-                storage.set_data_aside(&reason, is_only_copy)?;
+                storage.set_data_aside(&reason, is_only_copy, prefix_of)?;
                 Done::Saved
             }
             Job::Reload => {
@@ -407,7 +407,7 @@ impl World {
         let as_java = may_be_java && self.checker.files(p.n).are_behind(zxid) && self.chance(self.plan.java_syncs);
         self.check().interrupt_second_install(p, zxid);
         self.check().install_begins(p.n, zxid, end, as_java);
-        self.risk_power_cut(p.n, 0.3, 40);
+        self.risk_power_cut(p.n, 0.3, 55);
         let node = &mut self.nodes[p.n];
         node.wrote_data_at = self.now;
         if as_java {
@@ -415,7 +415,9 @@ impl World {
             node.storage.epochs(zxid)?;
             self.count(Fault::Leftovers);
         } else {
+            let logs = served_logs(node);
             node.storage.install_snapshot(zxid, &*p.tree())?;
+            self.check().logs_archived(p.n, &logs);
         }
         self.nodes[p.n].verified_at = self.now;
         self.check().installed(p.n, zxid, as_java);

@@ -11,7 +11,7 @@ use clap::Args;
 
 use super::copy::HistoryCopy;
 use super::log_end::{committed_by, end_of_live_copy};
-use super::manifest::{Manifest, dirs_of};
+use super::manifest::{Manifest, dirs_of, snapshot_time_ms};
 use super::reserve::Reserve;
 use super::same_history::SourceEnd;
 use super::series::Series;
@@ -19,11 +19,12 @@ use crate::commands::connect::ConnectArgs;
 use crate::commands::output_file::{self, Readers};
 use crate::commands::tools::installation::{default_config, parse_path};
 use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
+use crate::commands::tools::timeline::base_for;
 use crate::commands::tools::{in_use, keep_private, parse_zxid, path_exists, refuse_without_log, resolve_dirs};
 use crate::disk::fs::FileStream;
 use crate::disk::{
     Decompress, Dirs, Disk, EpochFile, FolderLock, NodeRefused, Privacy, RealDisk, Restore, SnapshotName, SnapshotNode,
-    StoreError, base_snapshot, looks_whole, owner, read_epoch, read_snapshot, restore_placeholder,
+    StoreError, looks_whole, owner, read_epoch, read_snapshot, restore_placeholder,
 };
 use crate::telemetry::metrics::BACKUP_VERIFIED_TIMESTAMP_SECONDS;
 use crate::wire::proto::Zxid;
@@ -334,16 +335,6 @@ fn try_begin(args: &Backup, from: &Dirs, to: &Dirs) -> Result<(HistoryCopy, Targ
     Ok((copied, target))
 }
 
-/// The newest snapshot from which replay reaches the state at `zxid`. It must contain no later change.
-pub fn base_for(from: &Dirs, zxid: Zxid) -> Result<SnapshotName, Failure> {
-    let snapshots = from.list_snapshots(&RealDisk)?;
-    base_snapshot(&RealDisk, from, &snapshots, zxid).map_err(|why| {
-        let oldest =
-            snapshots.last().map_or_else(|| "there is none".to_owned(), |name| format!("the oldest is {}", name.name));
-        Failure::new(format!("{}: no snapshot leads to {zxid}: {why} ({oldest})", from.snapshots.display()))
-    })
-}
-
 /// The newest valid snapshot, and the zxid of the latest change in it.
 pub fn newest(from: &Dirs) -> Result<(SnapshotName, Zxid), Failure> {
     for name in from.list_snapshots(&RealDisk)? {
@@ -405,6 +396,8 @@ fn write_manifest(copied: &HistoryCopy, from: &Dirs, backup: &Path) -> Result<Ma
     let mut manifest =
         Manifest::new(copied.zxid, digest, copied.digest_proven(), copied.base.name.clone(), copied.nodes());
     manifest.last_time_ms = copied.time_ms;
+    manifest.snapshot_time_ms =
+        [from, &copied.dirs].iter().filter_map(|dirs| snapshot_time_ms(dirs, &copied.base.name)).min();
     manifest.accepted_epoch = read_epoch(&RealDisk, from, EpochFile::Accepted)?;
     manifest.current_epoch = read_epoch(&RealDisk, from, EpochFile::Current)?;
     keep_private(&copied.dirs.snapshots, Privacy::of_data(from));

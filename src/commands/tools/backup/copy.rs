@@ -223,9 +223,18 @@ impl HistoryCopy {
     }
 
     /// Reloads the written files, and compares their zxid and digest with those in memory.
-    pub fn read_back(&self) -> Result<(), Failure> {
+    pub fn read_back(&mut self) -> Result<(), Failure> {
+        self.without_tree(|| ())
+    }
+
+    /// Drops the tree, so that `work` has the memory for another one. Then reads it back from the written files.
+    pub fn without_tree<T>(&mut self, work: impl FnOnce() -> T) -> Result<T, Failure> {
+        let expected = self.replay.tree.digest();
+        self.replay.tree = Tree::new(OWNERS, true);
+        let result = work();
+
         let found = HistoryCopy::resume(&self.dirs)?;
-        let (digest, expected) = (found.replay.tree.digest(), self.replay.tree.digest());
+        let digest = found.replay.tree.digest();
         if (found.zxid, digest) != (self.zxid, expected) {
             return Err(Failure::new(format!(
                 "{}: the written files read back as {} with digest {digest:#x}, not {} with {expected:#x}: check the \
@@ -235,7 +244,9 @@ impl HistoryCopy {
                 self.zxid
             )));
         }
-        Ok(())
+
+        self.replay.tree = found.replay.tree;
+        Ok(result)
     }
 }
 
@@ -253,10 +264,14 @@ impl ExpectedSnapshots {
         Ok(ExpectedSnapshots(all))
     }
 
-    /// Records that the logs contain `zxid`. Returns the newest snapshot that they have skipped.
+    /// Records that the logs contain `zxid`. Returns the newest snapshot that they have skipped since the last call.
     pub fn skipped_before(&mut self, zxid: Zxid) -> Option<Zxid> {
-        self.0.retain(|snapshot| *snapshot != zxid);
-        self.0.iter().copied().find(|snapshot| *snapshot < zxid)
+        // The list is newest first.
+        let mut skipped = None;
+        while let Some(snapshot) = self.0.pop_if(|snapshot| *snapshot <= zxid) {
+            skipped = skipped.max((snapshot < zxid).then_some(snapshot));
+        }
+        skipped
     }
 }
 

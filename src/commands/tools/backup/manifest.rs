@@ -33,6 +33,9 @@ pub struct Manifest {
     pub last_time_ms: Option<i64>,
     /// The file name of the base snapshot.
     pub snapshot: String,
+    /// When the source had finished that snapshot, in ms since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub snapshot_time_ms: Option<i64>,
     /// The number of znodes.
     pub nodes: u64,
     /// acceptedEpoch of the source member.
@@ -41,6 +44,15 @@ pub struct Manifest {
     /// currentEpoch of the source member.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub current_epoch: Option<i64>,
+}
+
+/// A time at which the snapshot `name` of a data directory or a backup existed.
+pub fn snapshot_time_ms(dirs: &Dirs, name: &str) -> Option<i64> {
+    let modified = dirs.snapshots.join(name).metadata().and_then(|file| file.modified()).ok()?;
+    let manifest = dirs.snapshots.parent().and_then(|backup| Manifest::read(backup).ok()?);
+
+    let recorded = manifest.filter(|manifest| manifest.snapshot == name).and_then(|manifest| manifest.snapshot_time_ms);
+    recorded.or_else(|| Some(jiff::Timestamp::try_from(modified).ok()?.as_millisecond()))
 }
 
 impl Manifest {
@@ -53,6 +65,7 @@ impl Manifest {
             digest_proven,
             last_time_ms: None,
             snapshot,
+            snapshot_time_ms: None,
             nodes,
             accepted_epoch: None,
             current_epoch: None,

@@ -18,10 +18,9 @@ mod tests;
 mod verify;
 
 pub use command::{Backup, backup};
-pub(super) use command::{base_for, newest};
 pub(super) use copy::ExpectedSnapshots;
 pub(super) use log_end::end_of;
-pub(super) use restore::target_zxid;
+pub(super) use manifest::snapshot_time_ms;
 pub use restore::{RestoreArgs, restore};
 pub(super) use series::refuse_as_source;
 pub use verify::{Verify, verify};

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use clap::Args;
 
-use super::command::{Latest, base_for, discard, is_unfinished, newest};
-use super::copy::{ExpectedSnapshots, HistoryCopy};
+use super::command::{Latest, discard, is_unfinished, newest};
+use super::copy::HistoryCopy;
 use super::destination::Destination;
-use super::log_end::{end_of, end_of_live_copy};
+use super::log_end::end_of_live_copy;
 use super::manifest::Manifest;
 use crate::commands::tools::installation::{default_config, names_config, parse_path};
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
+use crate::commands::tools::timeline::{Timeline, base_for, last_zxid};
 use crate::commands::tools::{configured_dirs, new_dirs, parse_zxid, refuse_without_log, resolve_dirs};
 use crate::config::{Config, SystemProperties};
 use crate::disk::fs::FileStream;
@@ -20,8 +21,8 @@ use crate::disk::owner;
 use crate::disk::procedures::disaster_recovery::{Survivor, aside_at, latest_epoch, record_choice};
 use crate::disk::restore_placeholder::refuse_unfinished;
 use crate::disk::{
-    Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, LogReader, Privacy, ReadOptions, RealDisk, SnapshotName,
-    StoreError, WATERMARK, folder_of, read_epoch, read_snapshot, write_epoch,
+    Compression, Decompress, Dirs, Disk, DiskFile, EpochFile, Privacy, RealDisk, SnapshotName, StoreError, WATERMARK,
+    folder_of, read_epoch, read_snapshot, write_epoch,
 };
 use crate::wire::proto::Zxid;
 
@@ -85,8 +86,10 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
     let wall_ms = jiff::Timestamp::now().as_millisecond();
     let copied = match &replaced {
         Some(config) => destination.replace(privacy, &aside_at(wall_ms), |staging| {
+            // This loads the old tree, so it comes before the new one is in memory.
+            let old = config.is_quorum().then(|| Survivor::examine(&RealDisk, to.clone())).transpose()?;
             let copied = stage(args, &source, staging)?;
-            choose(config, &copied, &to, wall_ms)?;
+            choose(config, &copied, old, wall_ms)?;
             Ok((copied.zxid, copied))
         })?,
         None => {
@@ -169,17 +172,14 @@ fn config_to_replace(file: &Path) -> Result<Config, Failure> {
     Ok(config)
 }
 
-/// Records beside the staged data that it replaces the data in `old`, and that of all other members.
-fn choose(config: &Config, copied: &HistoryCopy, old: &Dirs, wall_ms: i64) -> Result<(), Failure> {
+/// Records beside the staged data that it replaces that of the member `old`, and of all other members.
+fn choose(config: &Config, copied: &HistoryCopy, old: Option<Survivor>, wall_ms: i64) -> Result<(), Failure> {
     if let Some(differences) = copied.replay.diverged_at().and(copied.differences()).filter(|_| !config.accept_damage) {
         return Err(Failure::new(differences));
     }
-    if !config.is_quorum() {
-        return Ok(());
-    }
+    let Some(old) = old else { return Ok(()) };
     // The zxids must continue above all that a client has seen, and above the version of the configuration.
     let current = i64::from(copied.zxid.epoch());
-    let old = Survivor::examine(&RealDisk, old.clone())?;
     let known = [old.latest_epoch, latest_epoch(&RealDisk, &copied.dirs)?, config.more.ensemble.version >> 32];
     let accepted = known.into_iter().fold(current, i64::max);
     let (state, _) = old.markers.after_choice(&Default::default(), false, accepted, wall_ms);
@@ -189,6 +189,8 @@ fn choose(config: &Config, copied: &HistoryCopy, old: &Dirs, wall_ms: i64) -> Re
 /// The files to restore from.
 struct Source {
     from: Dirs,
+    /// `from`, or its archive that has the target.
+    files: Dirs,
     manifest: Option<Manifest>,
     /// The base snapshot, and its name in the restored directory.
     snapshot: PathBuf,
@@ -220,10 +222,11 @@ fn source(args: &RestoreArgs, to: &Dirs) -> Result<Source, Failure> {
         }
         refuse_without_log(&args.backup, &from, args.from_log_dir.as_deref(), "--from-log-dir")?;
     }
-    let target = target_zxid(&from, args.zxid, args.time)?;
+    let timeline = Timeline::of(&from)?;
+    let target = timeline.target(args.zxid, args.time)?;
     if let Some(manifest) = manifest.as_ref().filter(|_| args.zxid.is_none())
         && target < manifest.zxid()?
-        && target == target_zxid(&from, None, None)?
+        && last_zxid(&from).is_ok_and(|last| last == target)
     {
         return Err(Failure::new(format!(
             "{}: the backup is damaged: it ends with {target}, but its manifest says {}. To restore what is left, use \
@@ -235,12 +238,13 @@ fn source(args: &RestoreArgs, to: &Dirs) -> Result<Source, Failure> {
     let newest = if args.zxid.is_none() && args.time.is_none() { Some(newest(&from)?) } else { None };
     let copied_end = newest.as_ref().map(|(_, seen)| end_of_live_copy(&from, *seen)).transpose()?;
     let target = copied_end.flatten().unwrap_or(target);
+    let files = timeline.files_with(target)?.clone();
     let base = match newest {
         Some((base, seen)) if seen <= target => base,
         // A fuzzy snapshot with changes after `target` would leave transactions partly applied.
-        _ => base_for(&from, target)?,
+        _ => base_for(&files, target)?,
     };
-    Ok(Source { snapshot: from.snapshots.join(&base.name), from, manifest, base, target })
+    Ok(Source { snapshot: files.snapshots.join(&base.name), from, files, manifest, base, target })
 }
 
 /// The source if the argument is a single snapshot file, whose content records its last zxid. `None` for anything else,
@@ -272,18 +276,18 @@ fn single_snapshot(args: &RestoreArgs) -> Result<Option<Source>, Failure> {
     let target = summary.last_zxid.or(summary.digest.map(|(zxid, _)| zxid));
     let base = target.and_then(|zxid| SnapshotName::parse(&format!("snapshot.{:x}{}", zxid.0, compression.suffix())));
     let base = base.ok_or_else(|| failed("the snapshot does not record its last transaction"))?;
-    Ok(Some(Source { from, manifest: None, snapshot: path.clone(), target: base.zxid, base }))
+    Ok(Some(Source { files: from.clone(), from, manifest: None, snapshot: path.clone(), target: base.zxid, base }))
 }
 
 fn stage(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<HistoryCopy, Failure> {
-    let Source { from, manifest, snapshot, base, target } = source;
+    let Source { from, files, manifest, snapshot, base, target } = source;
     let (manifest, target) = (manifest.as_ref(), *target);
     let mut copied = HistoryCopy::begin(snapshot, base, to)?;
-    copied.follow(from, target)?;
+    copied.follow(files, target)?;
     if args.zxid.is_none() && copied.zxid < target {
         return Err(Failure::new(format!(
             "{}: the logs end with {}, before {target}",
-            from.logs.display(),
+            files.logs.display(),
             copied.zxid
         )));
     }
@@ -298,70 +302,6 @@ fn stage(args: &RestoreArgs, source: &Source, to: &Dirs) -> Result<HistoryCopy, 
         crate::disk::replace_small(&RealDisk, &reset, b"").map_err(StoreError::io(&reset, "create the file"))?;
     }
     Ok(copied)
-}
-
-/// The last transaction to restore: the given one, the last one at the given time, or the last of all.
-pub fn target_zxid(from: &Dirs, zxid: Option<Zxid>, time_ms: Option<i64>) -> Result<Zxid, Failure> {
-    let end = end_of(from)?;
-    let newest = from.list_snapshots(&RealDisk)?.first().map(|name| name.zxid);
-    let last = end.map(|end| end.zxid).max(newest);
-    let last = last.ok_or_else(|| Failure::new(format!("{}: there is no data", from.snapshots.display())))?;
-    if let Some(time_ms) = time_ms {
-        return at_time(from, time_ms, last);
-    }
-    match zxid {
-        Some(zxid) if zxid > last => {
-            Err(Failure::new(format!("transaction {zxid} is not in the data: the last transaction is {last}")))
-        }
-        Some(zxid) => Ok(zxid),
-        None => Ok(last),
-    }
-}
-
-/// The zxid before the first transaction that is later than `time_ms`. A SNAP sync leaves a gap in the logs; the search
-/// then restarts at the snapshot that covers the gap.
-fn at_time(from: &Dirs, time_ms: i64, last: Zxid) -> Result<Zxid, Failure> {
-    let snapshots = from.list_snapshots(&RealDisk)?;
-    let mut starts = snapshots.iter().rev().map(|name| name.zxid);
-    let mut start = starts.next().unwrap_or(Zxid::ZERO);
-    loop {
-        match at_time_after(from, start, time_ms, last) {
-            Ok(found) => return found,
-            Err(hole) => {
-                let covers = |zxid: &Zxid| matches!(hole, StoreError::Hole { found, .. } if zxid.next() >= found);
-                start = starts.find(covers).ok_or(hole)?;
-            }
-        }
-    }
-}
-
-/// Like [`at_time`], from the snapshot at `start`. A leader's clock may go backwards, so everything after the first
-/// later transaction is excluded, whatever its timestamp.
-fn at_time_after(from: &Dirs, start: Zxid, time_ms: i64, last: Zxid) -> Result<Result<Zxid, Failure>, StoreError> {
-    let mut reader = LogReader::open(&RealDisk, from, start.next(), Some(start), ReadOptions::default())?;
-    let mut expected = ExpectedSnapshots::within(from, start, last)?;
-    let mut before = start;
-    while let Some(record) = reader.next_record()? {
-        if let Some(copy) = expected.skipped_before(record.zxid) {
-            return at_time_after(from, copy, time_ms, last);
-        }
-        let header = match record.decode() {
-            Ok(decoded) => decoded.header,
-            Err(why) => return Ok(Err(Failure::new(format!("transaction {}: {why}", record.zxid)))),
-        };
-        if header.time_ms > time_ms {
-            let why = || {
-                format!(
-                    "{} is too early: the first transaction in the logs is from {}",
-                    rfc3339(time_ms),
-                    rfc3339(header.time_ms)
-                )
-            };
-            return Ok(if before == start && start > Zxid::ZERO { Err(Failure::new(why())) } else { Ok(before) });
-        }
-        before = record.zxid;
-    }
-    Ok(Ok(before.max(last)))
 }
 
 /// Checks that a replay of the whole backup has the digest in the manifest.

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::command::base_for;
 use super::copy::{HistoryCopy, purged_error, snapshot_gap_error};
 use super::log_end::{End, end_of};
 use crate::commands::tools::OWNERS;
 use crate::commands::tools::output::Failure;
+use crate::commands::tools::timeline::base_for;
 use crate::disk::fs::FileStream;
 use crate::disk::{
     Decompress, Dirs, Disk, LogReader, ReadOptions, RealDisk, Restore, SnapshotName, StoreError, read_snapshot,
@@ -44,7 +44,7 @@ impl SourceEnd {
     }
 
     /// Before copying: fails unless the source has passed through the state at which the backup ends.
-    pub fn check_contains(&self, from: &Dirs, copied: &HistoryCopy) -> Result<(), Failure> {
+    pub fn check_contains(&self, from: &Dirs, copied: &mut HistoryCopy) -> Result<(), Failure> {
         let zxid = copied.zxid;
         if self.last() < Some(zxid) {
             return Err(Failure::new(format!(
@@ -65,9 +65,13 @@ impl SourceEnd {
         }
         // One side has this state only as a snapshot.
         let expected = copied.replay.tree.digest();
-        let exact = self.snapshots.iter().find(|name| name.zxid == zxid).and_then(|base| digest_at(from, base, zxid));
-        let replayed = || digest_at(from, &base_for(from, zxid).ok()?, zxid);
-        match exact.filter(|digest| *digest == expected).or_else(replayed).or(exact) {
+        let found = copied.without_tree(|| {
+            let exact =
+                self.snapshots.iter().find(|name| name.zxid == zxid).and_then(|base| digest_at(from, base, zxid));
+            let replayed = || digest_at(from, &base_for(from, zxid).ok()?, zxid);
+            exact.filter(|digest| *digest == expected).or_else(replayed).or(exact)
+        })?;
+        match found {
             Some(digest) if digest == expected => Ok(()),
             // The later transactions or the later snapshot are checked instead.
             None if self.last() > Some(zxid) => Ok(()),
@@ -76,12 +80,13 @@ impl SourceEnd {
     }
 
     /// After copying: fails if the source has later data in a snapshot alone.
-    pub fn check_nothing_unlogged(&self, from: &Dirs, copied: &HistoryCopy) -> Result<(), Failure> {
+    pub fn check_nothing_unlogged(&self, from: &Dirs, copied: &mut HistoryCopy) -> Result<(), Failure> {
         let is_ahead = |name: &&SnapshotName| name.zxid > copied.zxid && self.logged() <= Some(copied.zxid);
         let Some(newest) = self.snapshots.first().filter(is_ahead) else { return Ok(()) };
+        let found = copied.without_tree(|| digest_at(from, newest, newest.zxid))?;
         // A Java member names a snapshot after the start of an epoch, although nothing may have changed.
         let is_same = |digest| newest.zxid.counter() == 0 && digest == copied.replay.tree.digest();
-        if digest_at(from, newest, newest.zxid).is_none_or(is_same) {
+        if found.is_none_or(is_same) {
             return Ok(());
         }
         std::thread::sleep(LOG_DELAY);

@@ -433,7 +433,7 @@ fn logs_from_before_a_snap_sync_are_not_continued_past_it() {
     assert_eq!(before.len(), contents(&root.path().join("backup")).len());
     let to = name(&root.path().join("restored"));
     let (code, _, error_text) = text(&["restore", &data, &to, "--time", missing["time"].as_str().unwrap()]);
-    assert!(code == 1 && error_text.contains("is too early: the first transaction"), "{error_text}");
+    assert!(code == 1 && error_text.contains("the logs do not show the state at"), "{error_text}");
     assert_eq!(text(&["restore", &data, &to]).0, 0);
 }
 

@@ -1,9 +1,9 @@
 //! Checks the epoch files, the state record and myid against the data, as a member does at startup.
 
 use super::{Category, Finding, Level, Report};
-use crate::commands::tools::backup::target_zxid;
 use crate::commands::tools::output::Failure;
 use crate::commands::tools::parse_zxid;
+use crate::commands::tools::timeline::last_zxid;
 use crate::commands::tools::tool_disk::{
     abandoned_saves, abandoned_staging, data_set_aside, restore_saved, undo_advice,
 };
@@ -91,7 +91,7 @@ pub fn check(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         let text = format!("{aside}: replaced data that may be the only copy of acknowledged writes ({reason})");
         let undo = undo_advice(&aside.snapshots, &report.config_file);
         let [snapshots, logs] = [&aside.snapshots, &aside.logs].map(|dir| crate::config::shell_word(dir));
-        let last = target_zxid(&aside, None, None).map_or("ZXID".into(), |zxid| zxid.to_string());
+        let last = last_zxid(&aside).map_or("ZXID".into(), |zxid| zxid.to_string());
         let remedy = format!(
             "To list its writes, run `oxkeeper history / {snapshots} --log-dir {logs}{after}`. To copy a subtree into the \
              ensemble, run `oxkeeper undelete PATH {snapshots} --log-dir {logs} --zxid {last}`. {undo}. No \

@@ -18,8 +18,8 @@ use super::{OWNERS, in_use, path_exists, unreadable};
 use crate::commands::tools::installation::{default_config, parse_path};
 use crate::disk::markers::Markers;
 use crate::disk::{
-    Dirs, Disk, DryDisk, Fresh, LogName, RealDisk, RecoverOptions, Recovered, SUPERSEDED, SnapshotName, StoreError,
-    Watermark, examine_end, is_incomplete, lower_watermark, misplaced_logs,
+    Archive, Dirs, Disk, DryDisk, Fresh, LogName, RETAIN_MIN, RealDisk, RecoverOptions, Recovered, SUPERSEDED,
+    SnapshotName, StoreError, Watermark, examine_end, is_incomplete, lower_watermark, misplaced_logs,
 };
 use crate::server::describe_dispute;
 use crate::state::engine::Replay;
@@ -43,6 +43,10 @@ pub struct Doctor {
     /// A system property that the server will get, for the check of a zoo.cfg.
     #[arg(short = 'D', value_name = "key=value")]
     properties: Vec<String>,
+    /// Read all snapshots and transaction logs, and warn of damage that no start depends on. Default: the newest three
+    /// valid snapshots, and the logs after them.
+    #[arg(long)]
+    all: bool,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
@@ -70,7 +74,8 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
         return Err(Failure::new("-D applies to a configuration: name the zoo.cfg instead of the directory"));
     }
 
-    let mut report = diagnose(&super::resolve_dirs(&args.dir, args.log_dir.as_deref())?, config_argument(&args.dir))?;
+    let dirs = super::resolve_dirs(&args.dir, args.log_dir.as_deref())?;
+    let mut report = diagnose(&dirs, config_argument(&args.dir), args.all)?;
     if args.dir.is_file() {
         // A second load would only repeat a finding about the data, or look for the logs elsewhere.
         let loads_data = report.level() < Level::Risk && args.log_dir.is_none();
@@ -101,8 +106,8 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
 }
 
 /// Runs all checks on the data directories.
-pub fn diagnose(dirs: &Dirs, config_file: String) -> Result<Report, Failure> {
-    let mut report = Report::new(dirs, config_file, in_use::evidence(dirs));
+pub fn diagnose(dirs: &Dirs, config_file: String, covers_all: bool) -> Result<Report, Failure> {
+    let mut report = Report { covers_all, ..Report::new(dirs, config_file, in_use::evidence(dirs)) };
     // After an interrupted save from memory, the files in place are not those that a server would load.
     crate::disk::markers::refuse_unfinished_rescue(&RealDisk, dirs)?;
     if let Err(error) = crate::disk::restore_placeholder::refuse_unfinished(&RealDisk, dirs) {
@@ -114,15 +119,41 @@ pub fn diagnose(dirs: &Dirs, config_file: String) -> Result<Report, Failure> {
         report.findings.push(empty(dirs));
         return Ok(report);
     }
-    report.snapshots = if dirs.snapshots.is_dir() { snapshots::check(dirs)? } else { Vec::new() };
-    let watermark = Watermark::read(&RealDisk, dirs);
-    let logs: Vec<_> = list_logs(dirs)?.into_iter().map(|log| dirs.logs.join(log.name)).collect();
-    report.logs = log_check::logs_in(dirs, &watermark, &logs, true);
-    report.logs.retain(|log| !snapshots::is_gone(&log.path));
+    check_files(dirs, &mut report)?;
     check_recovery(dirs, &mut report);
     epochs::check(dirs, &mut report)?;
     report.tolerate_writes_in_progress();
     Ok(report)
+}
+
+/// Reads the snapshots and logs, each by itself.
+fn check_files(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
+    let mut unread = 0;
+    if dirs.snapshots.is_dir() {
+        report.snapshots = snapshots::check(dirs, if report.covers_all { usize::MAX } else { RETAIN_MIN })?;
+        let oldest = report.snapshots.last().map(|oldest| oldest.zxid);
+        unread = dirs.list_snapshots(&RealDisk)?.iter().filter(|snapshot| Some(snapshot.zxid) < oldest).count();
+    }
+
+    let watermark = Watermark::read(&RealDisk, dirs);
+    let logs = list_logs(dirs)?;
+    let oldest = report.snapshots.last().filter(|_| unread > 0).map(|oldest| oldest.zxid);
+    let first = logs.iter().rposition(|log| Some(log.zxid) <= oldest).unwrap_or(0);
+    let paths = Vec::from_iter(logs[first..].iter().map(|log| dirs.logs.join(&log.name)));
+    report.logs = log_check::logs_in(dirs, &watermark, &paths, true);
+    report.logs.retain(|log| !snapshots::is_gone(&log.path));
+
+    if unread > 0 {
+        let text = format!("{unread} older snapshots and {first} older logs were not read: no start needs them");
+        report.findings.push(Finding::new(Level::Fine, text).remedy("To check them too, add --all"));
+    }
+    if let archives @ [.., newest] = &Archive::list(&RealDisk, dirs)?[..] {
+        let (count, newest) = (archives.len(), newest.name());
+        let text = format!("{count} subdirectories, up to {newest}, hold the history before a SNAP sync or a repair");
+        let remedy = "No action is needed: history, undelete and restore read them, and a purge removes them";
+        report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
+    }
+    Ok(())
 }
 
 /// Only members of an ensemble have epoch files.
@@ -339,7 +370,8 @@ fn loaded(recovered: Recovered, replay: Replay, is_fuzzy: bool, report: &mut Rep
     tree(&recovered, replay, report);
 }
 
-/// Lowers the findings in logs to warnings, because recovery succeeded without the affected records.
+/// Lowers the findings in logs to warnings, because recovery succeeded without the affected records. Those
+/// about transactions that a start does not read become notes.
 fn downgrade_log_findings(base: Zxid, report: &mut Report) {
     let from = base.next();
     let name =
@@ -360,11 +392,17 @@ fn downgrade_log_findings(base: Zxid, report: &mut Report) {
                      otherwise a log was lost; a start does not need the missing transactions",
                     snapshot.name
                 );
+                finding.level = Level::Fine;
                 finding.remedy = "No action is needed; the next purge removes the older files".into();
             } else if at < needed {
                 finding.text += "; no start needs this file, but older snapshots cannot be used without it";
                 finding.remedy = "Let oxkeeper purge remove it with the snapshots it belongs to".into();
             }
+        }
+
+        let is_old = |finding: &&mut Finding| at < needed || matches!(finding.category, Category::Gap(it) if it < base);
+        for finding in log.findings.iter_mut().filter(is_old).filter(|_| !report.covers_all) {
+            finding.level = Level::Fine;
         }
     }
 }
@@ -413,7 +451,11 @@ fn check_unlogged_changes(recovered: &Recovered, report: &mut Report) {
         );
         let rejoin = report.rejoin_command();
         let remedy = format!("On a member of an ensemble, run {rejoin}. On a standalone server, compare with a backup");
-        found.push(Finding::new(Level::Risk, text).remedy(remedy));
+        let is_outdated = recovered.snapshot.as_ref().is_some_and(|(base, _)| base.zxid > snapshot.latest);
+        found.push(match is_outdated {
+            true => Finding::new(Level::Fine, text + "; a SNAP sync also explains this, and no start needs the file"),
+            false => Finding::new(Level::Risk, text).remedy(remedy),
+        });
     }
     report.findings.extend(found);
 }

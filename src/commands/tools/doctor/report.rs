@@ -33,6 +33,8 @@ pub struct Report {
     pub config_file: String,
     /// The evidence that a server is using the directories, if there is any.
     pub held_by: Option<String>,
+    /// Old files are examined too, and their damage is a warning.
+    pub covers_all: bool,
     /// The newest first.
     pub snapshots: Vec<Checked>,
     /// The oldest first.
@@ -53,6 +55,7 @@ impl Report {
             dirs: dirs.clone(),
             config_file,
             held_by,
+            covers_all: false,
             snapshots: Vec::new(),
             logs: Vec::new(),
             epochs: (None, None),

@@ -1,4 +1,4 @@
-//! Reads every snapshot of a data directory to its end, to validate it and to find its latest change.
+//! Reads snapshots to their end, to validate them and to find their latest changes.
 
 use crate::commands::tools::output::{Failure, ProgressReader, bar};
 use crate::disk::fs::FileStream;
@@ -30,10 +30,14 @@ pub struct Checked {
     pub bad: Option<String>,
 }
 
-/// Checks all snapshots, newest first. Skips files that a concurrent purge removes.
-pub fn check(dirs: &Dirs) -> Result<Vec<Checked>, Failure> {
-    let mut checked = Vec::new();
+/// Checks the snapshots, newest first, until `wanted` are valid. Skips files that a concurrent purge removes.
+pub fn check(dirs: &Dirs, wanted: usize) -> Result<Vec<Checked>, Failure> {
+    let (mut checked, mut valid) = (Vec::new(), 0);
     for name in dirs.list_snapshots(&RealDisk)? {
+        if valid == wanted {
+            break;
+        }
+
         let path = dirs.snapshots.join(&name.name);
         let opened = RealDisk.open(&path).and_then(|file| Ok((file.len()?, file)));
         let (bytes, file) = match opened {
@@ -48,6 +52,7 @@ pub fn check(dirs: &Dirs) -> Result<Vec<Checked>, Failure> {
         let source = ProgressReader::new(FileStream::new(Arc::new(file), 0), bar("checking", bytes));
         let mut seen = Seen { nodes: 0, latest: Zxid::ZERO };
         let result = read_snapshot(Decompress::new(source, Compression::of_name(&name.name)), name.zxid, &mut seen);
+        valid += usize::from(result.is_ok());
         checked.push(Checked {
             name: name.name,
             zxid: name.zxid,

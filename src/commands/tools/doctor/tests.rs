@@ -109,7 +109,7 @@ const VERDICTS: &[(u8, &[&str], &str, &str)] = &[
         "nothing shows that it had been synced",
         "the file ends inside its last record",
     ),
-    (1, &["log-flip-old"], "no start needs this file", "damage in a log that is older than every start"),
+    (0, &["log-flip-old"], "no start needs this file", "damage in a log that is older than every start"),
     (1, &["log-garbage-name"], "servers ignore it", "names that only look like ours"),
     (1, &["logs-none"], "no log at all", "a server starts, but writes after the snapshot may be missing"),
     (
@@ -249,7 +249,7 @@ fn unreadable(path: &Path) {
 
 #[test]
 fn a_log_that_cannot_be_read_is_a_finding_like_others() {
-    for (name, code) in [("log.4c", 2), ("log.1", 1)] {
+    for (name, code) in [("log.4c", 2), ("log.1", 0)] {
         let root = golden("small");
         let log = root.path().join("data/version-2").join(name);
         unreadable(&log);
@@ -341,12 +341,12 @@ fn a_gap_after_a_snap_sync_is_explained() {
     std::fs::copy(files.join("snapshot.0"), files.join("snapshot.fff0")).unwrap();
     log_of(root.path(), 0xfff1);
     let (code, printed) = doctor(root.path(), false);
-    assert!(code == 1 && printed.contains("and 0xfff1 are missing"), "a standalone server has no SNAP sync: {printed}");
+    assert!(code == 0 && printed.contains("and 0xfff1 are missing"), "a standalone server has no SNAP sync: {printed}");
     for epoch in ["acceptedEpoch", "currentEpoch"] {
         std::fs::write(files.join(epoch), "0").unwrap();
     }
     let (code, printed) = doctor(root.path(), false);
-    assert!(code == 1 && printed.contains("normal after a SNAP sync"), "{printed}");
+    assert!(code == 0 && printed.contains("normal after a SNAP sync"), "{printed}");
 }
 
 #[test]

@@ -1,16 +1,17 @@
 //! `oxkeeper history`: prints one line for each change of a subtree. Must not depend on the data tree or the client.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io::{self, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
 
-use super::scan::{Source, is_within, operations, parse_moment, scan};
+use super::source::{Source, is_within, parse_moment};
 use crate::commands::cli::permissions;
 use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
 use crate::commands::tools::parse_zxid;
+use crate::commands::tools::timeline::{Gap, Timeline, operations};
 use crate::wire::printable::{escape, escape_json};
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{CreateKind, Txn, TxnHeader, TxnRecord};
@@ -45,6 +46,21 @@ pub(crate) struct History {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+}
+
+impl History {
+    fn selects(&self, header: &TxnHeader) -> bool {
+        (self.since.unwrap_or(i64::MIN)..=self.until.unwrap_or(i64::MAX)).contains(&header.time_ms)
+            && self.after_zxid.is_none_or(|after| header.zxid > after.0)
+            && self.session.is_none_or(|session| session == header.client_id)
+    }
+
+    /// Whether the missing transactions may be in the requested period.
+    fn depends_on(&self, gap: &Gap, timeline: &Timeline) -> bool {
+        let is_earlier = self.since.is_some_and(|since| timeline.ends_before(gap, since));
+        let is_later = self.until.zip(gap.before).is_some_and(|(until, (_, time_ms))| time_ms > until);
+        !is_earlier && !is_later
+    }
 }
 
 fn parse_session(text: &str) -> Result<i64, String> {
@@ -197,16 +213,22 @@ impl Ephemerals {
 struct Printer<'a> {
     args: &'a History,
     out: &'a mut Output,
+    timeline: &'a Timeline,
     ephemerals: Ephemerals,
+    /// The open sessions that began during the scan. `None` if `ephemerals` covers all earlier logs too.
+    known_sessions: Option<HashSet<i64>>,
     line: Vec<u8>,
     /// The last timestamp with its text. Under load, many transactions share one.
     time: (i64, String),
     printed: u64,
+    is_silent: bool,
 }
 
 impl Printer<'_> {
     fn transaction(&mut self, record: &TxnRecord) -> Result<(), Failure> {
         let header = &record.header;
+        self.follow_session(record)?;
+
         let Txn::CloseSession { paths } = &record.txn else {
             return operations(record).try_for_each(|(path, op, txn)| self.change(header, &Change::of(path, op, txn)));
         };
@@ -220,6 +242,28 @@ impl Printer<'_> {
         paths.iter().try_for_each(|path| self.change(header, &deletion(path)))
     }
 
+    /// Reads the earlier logs after all, if only they can show what the end of a session has deleted.
+    fn follow_session(&mut self, record: &TxnRecord) -> Result<(), Failure> {
+        let (Some(known), header) = (&mut self.known_sessions, &record.header) else { return Ok(()) };
+        if matches!(record.txn, Txn::CreateSession { .. }) {
+            known.insert(header.client_id);
+        }
+        let Txn::CloseSession { paths } = &record.txn else { return Ok(()) };
+        if known.remove(&header.client_id) || paths.is_some() || !self.args.selects(header) {
+            return Ok(());
+        }
+
+        self.known_sessions = None;
+        self.ephemerals = Ephemerals::default();
+        let timeline = self.timeline;
+        let earlier = (Zxid::ZERO, Some(Zxid(header.zxid.saturating_sub(1))));
+
+        self.is_silent = true;
+        timeline.scan(earlier, |record| self.transaction(record))?;
+        self.is_silent = false;
+        Ok(())
+    }
+
     fn change(&mut self, header: &TxnHeader, change: &Change) -> Result<(), Failure> {
         let args = self.args;
         let top = args.source.path.as_str();
@@ -227,9 +271,7 @@ impl Printer<'_> {
             return Ok(());
         }
         self.ephemerals.follow(header.client_id, change);
-        let period = args.since.unwrap_or(i64::MIN)..=args.until.unwrap_or(i64::MAX);
-        let is_in_range = period.contains(&header.time_ms) && args.after_zxid.is_none_or(|after| header.zxid > after.0);
-        if !is_in_range || args.session.is_some_and(|session| session != header.client_id) {
+        if self.is_silent || !args.selects(header) {
             return Ok(());
         }
         if self.time.0 != header.time_ms {
@@ -247,28 +289,48 @@ impl Printer<'_> {
     }
 }
 
-/// Prints the changes, oldest first. Fails after the last one if the logs have gaps.
+/// Prints the changes, oldest first. Fails after the last one if a gap may hide others.
 pub(crate) fn history(args: &History, out: &mut Output) -> Result<u8, Failure> {
     let dirs = args.source.dirs()?;
-    let (ephemerals, time) = (Ephemerals::default(), (0, rfc3339(0)));
-    let mut printer = Printer { args, out, ephemerals, line: Vec::new(), time, printed: 0 };
-    let scanned = scan(&dirs, (None, None), |record| printer.transaction(record))?;
+    let timeline = &Timeline::of(&dirs)?;
+    let start = args.since.map(|since| timeline.start_before(since)).max(args.after_zxid).unwrap_or_default();
+    let start = start.clamp(Zxid::ZERO, Zxid(i64::MAX - 1));
+
+    let mut printer = Printer {
+        args,
+        out,
+        timeline,
+        ephemerals: Ephemerals::default(),
+        known_sessions: (start > Zxid::ZERO).then(HashSet::new),
+        line: Vec::new(),
+        time: (0, rfc3339(0)),
+        printed: 0,
+        is_silent: false,
+    };
+    let scanned = timeline.scan((start, None), |record| printer.transaction(record))?;
     printer.out.flush()?;
+
+    let logs = if start > Zxid::ZERO { "logs that were read" } else { "logs" };
     print_diagnostic(&match scanned.first.zip(scanned.last) {
         Some(((first, first_ms), (last, last_ms))) => format!(
-            "{} changes in {} transactions. The logs reach from {first} ({}) to {last} ({})",
+            "{} changes in {} transactions. The {logs} reach from {first} ({}) to {last} ({})",
             printer.printed,
             scanned.transactions,
             rfc3339(first_ms),
             rfc3339(last_ms)
         ),
-        None => format!("{}: the logs contain no transactions", dirs.logs.display()),
+        None => format!("{}: the {logs} contain no transactions", dirs.logs.display()),
     });
-    match scanned.gaps.is_empty() {
+
+    let (gaps, others): (Vec<_>, Vec<_>) = scanned.gaps.into_iter().partition(|gap| args.depends_on(gap, timeline));
+    for gap in others {
+        print_diagnostic(&format!("note: outside the requested period: {}", gap.what));
+    }
+    match gaps.is_empty() {
         true => Ok(0),
         false => Err(Failure::new(format!(
             "The history is incomplete. Another member or a backup may have the missing transactions.\n{}",
-            scanned.gaps.join("\n")
+            Vec::from_iter(gaps.into_iter().map(|gap| gap.what)).join("\n")
         ))),
     }
 }

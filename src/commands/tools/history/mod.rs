@@ -1,13 +1,13 @@
 //! The past of a subtree, from the files of a server or a backup: `history` lists its changes, and `undelete` writes an
 //! earlier state of it back to a running ensemble. Neither changes a file. Must not depend on the server.
 //!
-//! `scan` reads the logs, and `list` prints the changes. For `undelete`, `reconstruct` rebuilds the znodes, and
+//! `list` prints the changes. For `undelete`, `reconstruct` rebuilds the znodes, and
 //! `origin` checks that the files are from the running ensemble.
 
 mod list;
 mod origin;
 mod reconstruct;
-mod scan;
+mod source;
 #[cfg(test)]
 mod tests;
 mod undelete;

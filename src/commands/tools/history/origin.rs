@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::reconstruct::load_base;
-use super::scan::{operations, scan};
 use crate::client::{Client, Error};
 use crate::commands::tools::output::{Failure, rfc3339};
+use crate::commands::tools::timeline::{operations, scan};
 use crate::config::{Ensemble, MemberAddress};
 use crate::disk::{Dirs, NodeRefused, Restore, SnapshotNode};
 use crate::wire::printable::escape;
@@ -71,7 +71,7 @@ pub(super) fn contradiction(dirs: &Dirs, zxid: Zxid, sample: Sample) -> Result<O
     let sampled = sample.creations.len();
     let mut files = Files { unseen: sample.creations, members: Vec::new() };
     let base = load_base(dirs, zxid, &mut files)?;
-    let scanned = scan(dirs, (Some(base), None), |record| {
+    let scanned = scan(dirs, (base, None), |record| {
         for (path, _, txn) in operations(record) {
             match txn {
                 Txn::Create(_) => files.mark_seen(path, (record.header.zxid(), record.header.time_ms)),

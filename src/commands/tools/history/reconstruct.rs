@@ -3,16 +3,12 @@
 //! client.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 
-use super::scan::{is_within, operations, scan};
+use super::source::is_within;
 use crate::commands::tools::OWNERS;
-use crate::commands::tools::backup::{base_for, newest, target_zxid};
 use crate::commands::tools::output::{Failure, rfc3339};
-use crate::disk::fs::FileStream;
-use crate::disk::{
-    Decompress, Dirs, Disk, NodeRefused, RealDisk, Restore, SnapshotName, SnapshotNode, StoreError, read_snapshot,
-};
+use crate::commands::tools::timeline::{Gap, Timeline, base_for, operations, read, scan};
+use crate::disk::{Dirs, NodeRefused, Restore, SnapshotNode};
 use crate::state::engine::Replay;
 use crate::state::tree::{Node, Owner, Tree};
 use crate::wire::proto::acl::Acl;
@@ -21,6 +17,8 @@ use crate::wire::proto::{Zxid, path};
 
 /// A longer pause between two deletes of a session separates two deletions.
 const DELETION_PAUSE_MAX_MS: i64 = 10_000;
+/// The search goes back this far before a deletion, for its beginning and for a larger one.
+const LOOK_BACK_MS: i64 = 3_600_000;
 
 /// An earlier state of a znode.
 pub(super) struct Znode {
@@ -55,11 +53,38 @@ impl std::fmt::Display for Deletion {
     }
 }
 
-/// The last deletion that removed `top` itself, and the deletion that removed the most znodes of its subtree.
-pub(super) fn find_deletions(dirs: &Dirs, top: &str) -> Result<(Option<Deletion>, Option<Deletion>), Failure> {
-    let (mut of_top, mut largest) = (None, None::<Deletion>);
+/// What the logs that were searched say about a subtree.
+pub(super) struct Deletions {
+    /// The last deletion that removed its top znode.
+    pub of_top: Option<Deletion>,
+    /// The deletion that removed the most znodes.
+    pub largest: Option<Deletion>,
+    /// The top znode was created after `of_top`, and then a gap follows that may hide its next deletion.
+    pub may_be_outdated: bool,
+    /// The gaps that may hide a later deletion, or the beginning of `of_top`.
+    pub gaps: Vec<Gap>,
+    searched_from_ms: Option<i64>,
+}
+
+/// Searches the newest logs, and older ones only as far as needed.
+pub(super) fn find_deletions(timeline: &Timeline, top: &str) -> Result<Deletions, Failure> {
+    let mut logs = 1;
+    loop {
+        let start = timeline.start_of_newest(logs);
+        let found = deletions_after(timeline, top, start)?;
+
+        let needed_ms = found.of_top.map(|deletion| deletion.time_ms.saturating_sub(LOOK_BACK_MS));
+        if start == Zxid::ZERO || found.searched_from_ms < needed_ms {
+            return Ok(found);
+        }
+        logs *= 2;
+    }
+}
+
+fn deletions_after(timeline: &Timeline, top: &str, start: Zxid) -> Result<Deletions, Failure> {
+    let (mut of_top, mut largest, mut created) = (None::<Deletion>, None::<Deletion>, None);
     let mut ongoing: HashMap<i64, Deletion> = HashMap::new();
-    scan(dirs, (None, None), |record| {
+    let scanned = timeline.scan((start, None), |record| {
         let (session, zxid, time_ms) = (record.header.client_id, record.header.zxid(), record.header.time_ms);
         let before = Zxid(zxid.0.saturating_sub(1));
         let is_over = |deletion: &Deletion| time_ms.saturating_sub(deletion.active_ms) > DELETION_PAUSE_MAX_MS;
@@ -75,18 +100,35 @@ pub(super) fn find_deletions(dirs: &Dirs, top: &str) -> Result<(Option<Deletion>
                     largest = largest.filter(|largest| largest.znodes > deletion.znodes).or(Some(*deletion));
                     if path == top {
                         of_top = ongoing.remove(&session);
+                        created = None;
                     }
                 }
                 (Txn::Delete { .. }, false) => {
                     ongoing.entry(session).and_modify(|deletion| deletion.active_ms = time_ms);
                 }
-                (Txn::Create(_), true) => drop(ongoing.remove(&session)),
+                (Txn::Create(_), true) => {
+                    ongoing.remove(&session);
+                    created = created.or(Some(zxid));
+                }
                 _ => {}
             }
         }
         Ok(())
     })?;
-    Ok((of_top, largest))
+
+    let mut gaps = scanned.gaps;
+    let from_ms = of_top.map_or(i64::MIN, |deletion| deletion.time_ms.saturating_sub(DELETION_PAUSE_MAX_MS));
+    gaps.retain(|gap| !timeline.ends_before(gap, from_ms));
+
+    let has_gap_after = |created| gaps.iter().any(|gap| gap.before.is_some_and(|(zxid, _)| zxid >= created));
+    let may_be_outdated = created.is_some_and(has_gap_after);
+    Ok(Deletions {
+        of_top,
+        largest,
+        may_be_outdated,
+        gaps,
+        searched_from_ms: scanned.first.map(|(_, time_ms)| time_ms),
+    })
 }
 
 /// The subtree after the transaction `zxid`.
@@ -137,7 +179,7 @@ fn replay(
     let mut loader = Loader { top, replay: Replay::new(Tree::new(OWNERS, false)) };
     let base = load_base(dirs, exact_from, &mut loader)?;
     let mut tree = loader.replay.tree;
-    let scanned = scan(dirs, (Some(base), Some(until)), |record| {
+    let scanned = scan(dirs, (base, Some(until)), |record| {
         if matches!(record.txn, Txn::CloseSession { .. }) {
             tree.apply(&record.header, &record.txn, None);
         }
@@ -150,7 +192,7 @@ fn replay(
         Ok(())
     })?;
     if let Some(gap) = scanned.gaps.first() {
-        return Err(elsewhere(gap));
+        return Err(elsewhere(&gap.what));
     }
     // The start of an epoch is a valid zxid without a transaction.
     match scanned.last.map_or(base, |(zxid, _)| zxid) {
@@ -163,20 +205,10 @@ fn replay(
 
 /// Loads the newest snapshot without changes after `zxid`. Returns the zxid after which replay begins.
 pub(super) fn load_base(dirs: &Dirs, zxid: Zxid, into: &mut impl Restore) -> Result<Zxid, Failure> {
-    let base =
-        base_for(dirs, zxid).or_else(|failure| base_of_end(dirs, zxid).ok_or_else(|| elsewhere(&failure.text)))?;
-    let path = dirs.snapshots.join(&base.name);
-    let file = RealDisk.open(&path).map_err(StoreError::io(&path, "open the snapshot"))?;
+    let base = base_for(dirs, zxid).map_err(|failure| elsewhere(&failure.text))?;
     into.clear();
-    read_snapshot(Decompress::new(FileStream::new(Arc::new(file), 0), base.compression), base.zxid, into)
-        .map_err(|why| elsewhere(&format!("{}: {why}", path.display())))?;
+    read(dirs, &base, into).map_err(|why| elsewhere(&why))?;
     Ok(base.zxid)
-}
-
-/// The snapshot of a SNAP sync does not record its last transaction, so only the end of the data is known to be after it.
-fn base_of_end(dirs: &Dirs, zxid: Zxid) -> Option<SnapshotName> {
-    let (base, seen) = newest(dirs).ok()?;
-    (seen <= zxid && zxid >= target_zxid(dirs, None, None).ok()?).then_some(base)
 }
 
 fn elsewhere(why: &str) -> Failure {

@@ -1,14 +1,17 @@
 //! Tests of `history` and `undelete` on crafted logs and on the files of Java servers. compat-tests/tools/undelete.rs
 //! tests them against a running server.
 
+mod old_files;
+
 use std::path::Path;
 
 use serde_json::Value;
 
 use super::origin::{Sample, contradiction, members_of};
-use super::reconstruct::{as_of, find_deletions, removed_by};
+use super::reconstruct::{Deletions, as_of, find_deletions, removed_by};
 use crate::commands::tools::OWNERS;
 use crate::commands::tools::testing::{cases, contents, golden, text};
+use crate::commands::tools::timeline::Timeline;
 use crate::disk::{Dirs, LogOptions, LogWriter, RealDisk, RecoverOptions, examine};
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
@@ -56,7 +59,7 @@ fn logged(transactions: &[(i64, i64, Operation)]) -> (tempfile::TempDir, Dirs) {
 }
 
 #[test]
-fn the_snapshot_of_a_sync_leads_only_to_the_end_of_the_data() {
+fn the_snapshot_of_a_sync_leads_to_each_later_state() {
     const SLASH: &[u8] = b"\0\0\0\x01/";
     let (_home, dirs) = logged(&[(1, 1, node("/a")), (1, 2, set("/a", b"last"))]);
 
@@ -68,7 +71,7 @@ fn the_snapshot_of_a_sync_leads_only_to_the_end_of_the_data() {
 
     let znodes = as_of(&dirs, "/a", Zxid(2)).unwrap();
     assert_eq!(znodes["/a"].data.as_deref(), Some(&b"last"[..]));
-    assert!(as_of(&dirs, "/a", Zxid(1)).err().unwrap().text.contains("no snapshot leads to 0x1"));
+    assert_eq!(as_of(&dirs, "/a", Zxid(1)).unwrap()["/a"].data.as_deref(), Some(&b"new"[..]));
 }
 
 fn history(path: &str, dir: &Path, options: &[&str]) -> (u8, String, String) {
@@ -137,7 +140,7 @@ fn a_deletion_is_undone_with_what_other_clients_wrote_during_it() {
         (2, 62, multi(&[node("/p"), node("/p/a"), node("/p/a/lock")])),
         (2, 62, delete("/p/a/lock")),
     ]);
-    let (deletion, largest) = find_deletions(&dirs, "/p/a").unwrap();
+    let Deletions { of_top: deletion, largest, .. } = find_deletions(&Timeline::of(&dirs).unwrap(), "/p/a").unwrap();
     assert_eq!((deletion, deletion.map(|found| (found.before, found.znodes))), (largest, Some((Zxid(2), 3))));
     let znodes = removed_by(&dirs, "/p/a", &deletion.unwrap()).unwrap();
     assert_eq!(znodes.keys().collect::<Vec<_>>(), ["/p", "/p/a", "/p/a/x", "/p/a/y"]);

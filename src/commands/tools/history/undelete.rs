@@ -9,14 +9,14 @@ use serde::Serialize;
 
 use super::origin;
 use super::reconstruct::{Deletion, Znodes, as_of, find_deletions, removed_by};
-use super::scan::{Source, is_within, parse_moment, parse_path};
+use super::source::{Source, is_within, parse_moment, parse_path};
 use crate::client::{Client, CreateMode};
 use crate::commands::connect::{self, ConnectArgs, Connector};
 use crate::commands::subtree::sequence::{self, Counters};
 use crate::commands::subtree::{self, Failed, Found, Step};
-use crate::commands::tools::backup::target_zxid;
 use crate::commands::tools::output::{Failure, Output, count_bar, print_diagnostic, rfc3339};
 use crate::commands::tools::parse_zxid;
+use crate::commands::tools::timeline::Timeline;
 use crate::disk::Dirs;
 use crate::state::tree::Owner;
 use crate::wire::printable::{escape, escape_json};
@@ -91,9 +91,10 @@ pub(crate) fn undelete(args: &Undelete, out: &mut Output) -> Result<u8, Failure>
         return Err(Failure::new(format!("{ZOOKEEPER} belongs to the server: use setquota or reconfig instead")));
     }
     let (connector, dirs) = (args.connection.connector().map_err(Failure::new)?, args.source.dirs()?);
-    let (zxid, deletion, znodes) = reconstruct(args, &dirs)?;
+    let timeline = Timeline::of(&dirs)?;
+    let (zxid, deletion, znodes) = reconstruct(args, &timeline)?;
     if !args.no_verify {
-        verify_origin(&connector, &dirs, zxid, target)?;
+        verify_origin(&connector, timeline.files_with(zxid)?, zxid, target)?;
     }
 
     let mut report = Report { path: target, zxid: zxid.to_string(), dry_run: args.dry_run, ..Report::default() };
@@ -160,18 +161,28 @@ fn verify_origin(connector: &Connector, dirs: &Dirs, zxid: Zxid, target: &str) -
 }
 
 /// The znodes to restore, the transaction that they are from, and the deletion that this undoes.
-fn reconstruct(args: &Undelete, dirs: &Dirs) -> Result<(Zxid, Option<Deletion>, Znodes), Failure> {
+fn reconstruct(args: &Undelete, timeline: &Timeline) -> Result<(Zxid, Option<Deletion>, Znodes), Failure> {
     let top = args.source.path.as_str();
     if args.zxid.is_some() || args.time.is_some() {
-        let zxid = target_zxid(dirs, args.zxid, args.time)?;
-        let znodes = as_of(dirs, top, zxid)?;
+        let zxid = timeline.target(args.zxid, args.time)?;
+        let znodes = as_of(timeline.files_with(zxid)?, top, zxid)?;
         if znodes.is_empty() {
             return Err(Failure::new(format!("{top} did not exist at {zxid}; `oxkeeper history` shows when it did")));
         }
         return Ok((zxid, None, znodes));
     }
     let option = |other: Deletion| format!("{other}. To restore the state before that, add --zxid {}", other.before);
-    match find_deletions(dirs, top)? {
+    let found = find_deletions(timeline, top)?;
+    for gap in &found.gaps {
+        print_diagnostic(&format!("note: another member may have deletes that these logs lack: {}", gap.what));
+    }
+
+    match (found.of_top, found.largest) {
+        (Some(deletion), _) if found.may_be_outdated => Err(Failure::new(format!(
+            "{top} was created again after its last deletion in these logs, and a later one may be missing. Use the \
+             files of another member. In these logs, {}",
+            option(deletion)
+        ))),
         (Some(deletion), largest) => {
             if let Some(larger) = largest.filter(|largest| largest.znodes > deletion.znodes) {
                 print_diagnostic(&format!(
@@ -179,7 +190,7 @@ fn reconstruct(args: &Undelete, dirs: &Dirs) -> Result<(Zxid, Option<Deletion>, 
                     option(larger)
                 ));
             }
-            Ok((deletion.before, Some(deletion), removed_by(dirs, top, &deletion)?))
+            Ok((deletion.before, Some(deletion), removed_by(timeline.files_with(deletion.before)?, top, &deletion)?))
         }
         (None, Some(largest)) => Err(Failure::new(format!(
             "{top} itself was not deleted in these logs. In the largest deletion below it, {}",
@@ -187,7 +198,7 @@ fn reconstruct(args: &Undelete, dirs: &Dirs) -> Result<(Zxid, Option<Deletion>, 
         ))),
         (None, None) => Err(Failure::new(format!(
             "{}: no client deleted {top} in these logs. Choose a state with --time or --zxid",
-            dirs.logs.display()
+            timeline.current().logs.display()
         ))),
     }
 }

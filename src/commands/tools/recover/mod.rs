@@ -33,7 +33,8 @@ pub struct Recover {
     /// order.
     #[arg(long)]
     log_dir: Vec<PathBuf>,
-    /// Restore the data that a SNAP or TRUNC sync has replaced (superseded-* and kept-*) instead of the current data.
+    /// Restore the data that a SNAP or TRUNC sync has replaced (superseded-*, kept-* and a recent history-*) instead of
+    /// the current data.
     /// The other members go back to it too.
     #[arg(long)]
     superseded: bool,

@@ -8,8 +8,9 @@ use super::{ToolDisk, names_in};
 use crate::disk::fs::FileStream;
 use crate::disk::markers::Markers;
 use crate::disk::{
-    Compression, Decompress, Dirs, Disk, DiskFile, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, ReadOptions, Restore,
-    SUPERSEDED, SnapshotName, StoreError, Verdict, Watermark, Writer, is_incomplete, read_snapshot,
+    Archive, Compression, Decompress, Dirs, Disk, DiskFile, HeaderFound, LOG_LENGTH_MIN, LogName, LogScan, RETAIN_MIN,
+    ReadOptions, Restore, SUPERSEDED, SnapshotName, StoreError, Verdict, Watermark, Writer, is_incomplete,
+    read_snapshot,
 };
 use crate::lineage::Lineage;
 use crate::state::engine::Replay;
@@ -81,9 +82,10 @@ impl Files {
     pub fn superseded(disk: &impl ToolDisk, dirs: &Dirs) -> Result<Vec<History>, StoreError> {
         let (kept, cut) = (Files::with_prefix(disk, dirs, "")?, Files::with_prefix(disk, dirs, CUT)?);
         let replaced = Files::with_prefix(disk, dirs, SUPERSEDED)?;
-        let mut found = Vec::from_iter(replaced.best(disk).ok());
+        let archived = Files::last_archived(disk, dirs, kept.snapshots.len())?;
+        let mut found = Vec::from_iter([&replaced, &archived].into_iter().filter_map(|files| files.best(disk).ok()));
         // A truncated log tail continues the files that preceded it, which a SNAP sync may have replaced since.
-        for before in [&kept, &replaced] {
+        for before in [&kept, &replaced, &archived] {
             let mut reached = Zxid::ZERO;
             for (first, _) in &cut.logs {
                 let joined = |before: &[File], cut: &[File]| {
@@ -102,6 +104,28 @@ impl Files {
             found.extend(Files::with_prefix(disk, &dirs, "")?.best(disk).ok());
         }
         Ok(found)
+    }
+
+    /// The archive of the last SNAP sync, until the ensemble has gone on for [`RETAIN_MIN`] snapshots. After several
+    /// syncs from a leader that has lost its data, the later archives are much smaller, and do not count.
+    fn last_archived(disk: &impl Disk, dirs: &Dirs, later_snapshots: usize) -> Result<Files, StoreError> {
+        let sizes = |files: &Files| {
+            let all = files.snapshots.iter().chain(&files.logs);
+            Vec::from_iter(all.map(|(_, path)| disk.open(path).and_then(|file| file.len()).unwrap_or(0)))
+        };
+        let mut chosen = Files::default();
+        if later_snapshots > RETAIN_MIN {
+            return Ok(chosen);
+        }
+
+        for archive in Archive::list(disk, dirs)? {
+            let files = Files::with_prefix(disk, &archive.existing_dirs(disk, dirs), "")?;
+            let is_small = sizes(&files).iter().sum::<u64>() < sizes(&chosen).into_iter().max().unwrap_or(0) / 2;
+            if files.snapshots.len() > RETAIN_MIN || !is_small {
+                chosen = files;
+            }
+        }
+        Ok(chosen)
     }
 
     fn with_prefix(disk: &impl Disk, dirs: &Dirs, prefix: &str) -> Result<Files, StoreError> {

@@ -1,12 +1,14 @@
 //! Replaces files of one member without deleting any, so that an interrupted change can be completed: the new files
 //! are staged, a journal names the old ones, and only then is anything renamed. Must not decide what is replaced.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use super::{ToolDisk, all_names, names_in};
 use crate::config::Config;
+use crate::disk::fs::set_aside::{SUPERSEDED, move_batch};
 use crate::disk::markers::{MARKERS, RECOVERY_JOURNAL};
 use crate::disk::{
     Dirs, Disk, LogName, SnapshotName, StoreError, folder_of, read_small, replace_small, restore_placeholder,
@@ -28,6 +30,15 @@ pub struct Journal {
     pub chosen: Option<i64>,
 }
 
+/// The order in which old files leave.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Batch {
+    OlderSnapshots,
+    NewestSnapshot,
+    Logs,
+    Control,
+}
+
 impl Journal {
     /// The change that an interrupted run has left, unless a server has written here since.
     pub fn pending(disk: &impl Disk, dirs: &Dirs) -> Result<Option<Journal>, StoreError> {
@@ -37,10 +48,9 @@ impl Journal {
         }
         let bytes = read_small(disk, &path, JOURNAL_BYTES_MAX).map_err(StoreError::io(&path, "read the file"))?;
         let Ok(journal) = serde_json::from_slice::<Journal>(&bytes) else { return Ok(None) };
-        let is_known =
-            |name: &String| [&journal.old, &journal.kept, &journal.new].iter().any(|names| names.contains(name));
+        let known = BTreeSet::from_iter(journal.old.iter().chain(&journal.kept).chain(&journal.new));
         let is_plain = Path::new(&journal.aside).file_name().is_some_and(|name| *name == *journal.aside);
-        let is_current = all_names(disk, dirs)?.iter().filter(|name| is_data(name)).all(is_known);
+        let is_current = all_names(disk, dirs)?.iter().filter(|name| is_data(name)).all(|name| known.contains(name));
         Ok((is_plain && is_current).then_some(journal))
     }
 
@@ -72,7 +82,8 @@ impl Journal {
             disk.keep_private(dir, dirs);
             sync(disk, dir)?;
         }
-        let kept = all_names(disk, dirs)?.into_iter().filter(|name| !old.contains(name)).collect();
+        let replaced = BTreeSet::from_iter(&old);
+        let kept = all_names(disk, dirs)?.into_iter().filter(|name| !replaced.contains(name)).collect();
         let journal = Journal { aside: aside.into(), old, kept, new: all_names(disk, &staging)?, chosen };
         let text = serde_json::to_vec(&journal).expect("a journal holds numbers and strings");
         replace_small(disk, &path, &text).map_err(StoreError::io(&path, "write the file"))?;
@@ -108,14 +119,28 @@ impl Journal {
 
     fn set_old_aside(&self, disk: &impl ToolDisk, dirs: &Dirs) -> Result<(), StoreError> {
         let mut old = Vec::new();
-        for dir in [&dirs.snapshots].into_iter().chain((dirs.logs != dirs.snapshots).then_some(&dirs.logs)) {
-            let names = names_in(disk, dir)?.into_iter().filter(|name| self.old.contains(name));
+        let replaced = BTreeSet::from_iter(&self.old);
+        for dir in dirs.distinct() {
+            let names = names_in(disk, dir)?.into_iter().filter(|name| replaced.contains(name));
             old.extend(names.filter(|name| !disk.is_file(&dir.join(&self.aside).join(name))).map(|name| (name, dir)));
         }
-        old.sort_by_key(|(name, _)| (!is_data(name), SnapshotName::parse(name).is_none(), SnapshotName::parse(name)));
-        for (name, dir) in old {
-            create_dir(disk, &dir.join(&self.aside))?;
-            move_file(disk, &dir.join(&name), &dir.join(&self.aside).join(name))?;
+
+        // Any subset of one batch may stay after a power cut. Each control file is a batch of its own.
+        let newest =
+            old.iter().filter(|(name, _)| is_data(name)).filter_map(|(name, _)| SnapshotName::parse(name)).max();
+        let batch_of = |name: &str| match SnapshotName::parse(name) {
+            _ if name.starts_with(SUPERSEDED) => Batch::Logs,
+            _ if !is_data(name) => Batch::Control,
+            None => Batch::Logs,
+            snapshot if snapshot == newest => Batch::NewestSnapshot,
+            Some(_) => Batch::OlderSnapshots,
+        };
+        old.sort_by_cached_key(|(name, _)| (batch_of(name), SnapshotName::parse(name).is_none()));
+
+        for batch in old.chunk_by(|(a, _), (b, _)| batch_of(a) == batch_of(b) && batch_of(a) != Batch::Control) {
+            batch.iter().try_for_each(|(_, dir)| create_dir(disk, &dir.join(&self.aside)))?;
+            let moves = batch.iter().map(|(name, dir)| (dir.join(name), dir.join(&self.aside).join(name)));
+            move_batch(disk, &Vec::from_iter(moves))?;
         }
         Ok(())
     }

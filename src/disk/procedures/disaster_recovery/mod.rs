@@ -27,7 +27,6 @@ pub(crate) trait ToolDisk: Disk {
     fn give_owner(&self, _path: &Path, _like: &Path) {}
     /// Makes `dir` and its files as private as the data in `like`.
     fn keep_private(&self, _dir: &Path, _like: &Dirs) {}
-    fn remove_empty_dir(&self, _dir: &Path) {}
     /// Shows the progress of reading a snapshot of this size.
     fn with_progress<R: Read>(&self, snapshot: R, _bytes: u64) -> impl Read {
         snapshot

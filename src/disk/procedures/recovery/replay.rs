@@ -16,6 +16,7 @@ use crate::disk::format::log_writer::WRITE_MAX;
 use crate::disk::format::restore::Restore;
 use crate::disk::format::snapshot_reader::{BadSnapshot, END, SnapshotSummary, read_snapshot};
 use crate::disk::format::watermark::{self, Watermark};
+use crate::disk::fs::archive::Archive;
 use crate::disk::fs::dirs::{Compression, Dirs, SnapshotName};
 use crate::disk::fs::error::{ACCEPT_DAMAGE, MEMBER_REMEDY, StoreError};
 use crate::disk::fs::set_aside::discarded_log_path;
@@ -67,7 +68,7 @@ pub struct Recovered {
     pub snapshot: Option<(SnapshotName, SnapshotSummary)>,
     /// Newer snapshots that could not be used, and why.
     pub skipped: Vec<(String, String)>,
-    /// The files that an interrupted SNAP sync had left, and that recovery has renamed to `superseded-*`.
+    /// The files that an interrupted SNAP sync had left, and that recovery has taken out of use.
     pub superseded: Vec<String>,
     /// The first transaction that was replayed.
     pub first_zxid: Option<Zxid>,
@@ -127,6 +128,7 @@ pub(super) fn recover_checked<D: Disk, T>(
     dirs.open(disk, options.autocreate_dirs)?;
     // The previous process may have been killed between a rename and the directory's fsync. A later power failure must
     // not roll back the state that is loaded here.
+    Archive::sync_newest(disk, dirs)?;
     for dir in [&dirs.snapshots, &dirs.logs].into_iter().filter(|_| !mutant::is(Mutant::StartTrustsNames)) {
         disk.sync_dir(dir).map_err(StoreError::io(dir, "sync the directory"))?;
     }

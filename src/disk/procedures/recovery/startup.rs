@@ -267,7 +267,7 @@ impl<D: Disk> Storage<D> {
             tracing::error!(
                 %data,
                 "the snapshot comes from an interrupted SNAP sync and contains partly applied transactions. Use the data \
-                 of another member, or this server's earlier data: the files whose names begin with superseded-"
+                 of another member, or this server's earlier data: see `oxkeeper recover --superseded`"
             );
         }
     }
@@ -280,9 +280,9 @@ fn report_recovery(recovered: &Recovered) {
     }
     if !recovered.superseded.is_empty() {
         tracing::warn!(
-            files = ?recovered.superseded,
+            files = recovered.superseded.len(),
             "this member was stopped during a SNAP sync, or has lost its logs: older files that may belong to another \
-             history were renamed to superseded-*"
+             history were moved to history-* or superseded-*"
         );
     }
     for end in &recovered.ends {

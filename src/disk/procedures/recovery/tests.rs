@@ -417,7 +417,7 @@ fn the_record_stays_invalid_once_a_java_server_has_synchronized() {
 fn the_only_copy_survives_a_power_cut_at_any_point_and_a_full_disk() {
     let tree = crate::disk::procedures::tests::member(1, &[Zxid::new(4, 1)]).1;
     let replace = |server: &Server, is_only_copy| {
-        server.set_data_aside("a fork", is_only_copy)?;
+        server.set_data_aside("a fork", is_only_copy, None)?;
         server.install_snapshot(tree.zxid(), &tree)?;
         server.save_member_state(&MemberState { phase: Phase::Rejoining, ..settled() })
     };

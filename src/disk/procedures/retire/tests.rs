@@ -1,0 +1,251 @@
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::config::{Config, Ensemble};
+use crate::disk::fs::sim_disk::Faults;
+use crate::disk::markers::{MemberState, Phase};
+use crate::disk::procedures::disaster_recovery::Survivor;
+use crate::disk::procedures::tests::member;
+use crate::disk::procedures::{Damage, Findings, Storage};
+use crate::disk::tests::log::{Collect, record};
+use crate::disk::{self, EpochFile, LogOptions, LogWriter, SimDisk};
+use crate::state::tree::Tree;
+
+type Server = Storage<SimDisk>;
+type Procedure = fn(&Server) -> Result<(), StoreError>;
+
+const SYNCED: Zxid = Zxid(5 << 32);
+
+fn old(counter: u32) -> Zxid {
+    Zxid::new(4, counter)
+}
+
+fn tree_at(server: &Server, zxid: Zxid) -> Tree {
+    let mut tree = server.empty_tree();
+    tree.replace_at(zxid);
+    tree
+}
+
+fn log(server: &Server, zxid: Zxid) {
+    let mut log = LogWriter::new(&server.disk, &server.dirs, LogOptions { preallocate: 0, ..LogOptions::default() });
+    log.append(zxid, &record(zxid.0, None));
+    log.roll().unwrap();
+}
+
+/// A member with `pairs` snapshots, each followed by a log. Only the last three pairs have content. Odd seeds have a
+/// `dataLogDir`.
+fn aged(seed: u64, pairs: u32) -> Server {
+    let data_log_dir = ["/data", "/logs"][seed as usize % 2].into();
+    let mut config = Config { data_dir: "/data".into(), data_log_dir, digest_enabled: false, ..Config::default() };
+    config.more.ensemble = Ensemble::parse_text("server.1=a:1:2\nserver.2=b:1:2", true, false).unwrap();
+    let server = Storage::new(SimDisk::new(seed), &config, || 0);
+    server.open(|_| Ok(())).unwrap();
+    server.write_epoch(EpochFile::Accepted, 9).unwrap();
+    server.write_epoch(EpochFile::Current, 4).unwrap();
+
+    for counter in 1..=pairs {
+        if counter + 3 > pairs {
+            server.write_snapshot(&tree_at(&server, old(counter)), false).unwrap();
+            log(&server, old(counter + 1));
+        } else {
+            server.disk.install(&server.dirs.snapshot_path(old(counter), Default::default()), Vec::new());
+            server.disk.install(&server.dirs.log_path(old(counter + 1)), Vec::new());
+        }
+    }
+    server
+}
+
+fn sync_to(server: &Server, zxid: Zxid) -> Result<(), StoreError> {
+    server.install_snapshot(zxid, &tree_at(server, zxid))?;
+    server.save_member_state(&MemberState { phase: Phase::Rejoining, ..MemberState::new(9) })?;
+    server.complete_sync();
+    Ok(())
+}
+
+const SYNCS: [(&str, Procedure); 4] = [
+    ("sync", |server| sync_to(server, SYNCED)),
+    ("repair", |server| server.set_data_aside("damage", false, None).and_then(|()| sync_to(server, SYNCED))),
+    ("fork", |server| server.set_data_aside("a fork", true, None).and_then(|()| sync_to(server, SYNCED))),
+    ("prefix", |server| server.set_data_aside("a choice", false, Some(SYNCED)).and_then(|()| sync_to(server, SYNCED))),
+];
+
+fn scrub(server: &Server) -> Result<(), StoreError> {
+    let last = server.dirs.list_logs(&server.disk)?.pop().unwrap().zxid;
+    let fresh = server.write_snapshot(&tree_at(server, last), false)?;
+    let log = Some(Damage { path: server.dirs.log_path(last), what: String::new() });
+    server.retire_damaged(&Findings { log, ..Findings::default() }, &fresh.path, last)
+}
+
+fn names_in(server: &Server, dirs: &Dirs) -> BTreeSet<String> {
+    let (snapshots, logs) = DataFile::list(&server.disk, dirs).unwrap();
+    snapshots.into_iter().chain(logs).map(|file| file.name).collect()
+}
+
+fn archived(server: &Server) -> BTreeSet<String> {
+    let Storage { disk, dirs, .. } = server;
+    Archive::list(disk, dirs).unwrap().iter().flat_map(|it| names_in(server, &it.existing_dirs(disk, dirs))).collect()
+}
+
+fn anywhere(server: &Server) -> BTreeSet<String> {
+    let files = server.disk.files_below(Path::new("/"));
+    files.iter().map(|path| path.file_name().unwrap().to_string_lossy().replace(SUPERSEDED, "")).collect()
+}
+
+#[test]
+fn ten_thousand_old_files_take_no_more_fsyncs_than_ten() {
+    let others: [(&str, Procedure); 2] = [("restore", |server| server.restore_own_data(0)), ("scrub", scrub)];
+    for (name, procedure) in SYNCS.into_iter().chain(others) {
+        let [few, many] = [5, 5_000].map(|pairs| {
+            let server = aged(1, pairs);
+            let (files, before) = (names_in(&server, &server.dirs), server.disk.syncs());
+            procedure(&server).unwrap();
+
+            assert!(anywhere(&server).is_superset(&files), "{name}");
+            assert_eq!(names_in(&server, &server.dirs).len(), 1, "{name}");
+            server.disk.syncs() - before
+        });
+        assert_eq!(few, many, "{name}");
+    }
+}
+
+#[test]
+fn many_logs_after_one_snapshot_move_together() {
+    for (name, procedure) in SYNCS {
+        let [few, many] = [20, 60].map(|logs| {
+            let server = aged(0, 1);
+            (3..logs).for_each(|counter| log(&server, old(counter)));
+
+            let before = server.disk.syncs();
+            procedure(&server).unwrap();
+            server.disk.syncs() - before
+        });
+        assert_eq!(few, many, "{name}");
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_loses_no_file_and_joins_no_histories() {
+    let crashes = [SimDisk::power_cut, SimDisk::unordered_power_cut, SimDisk::orphan_files];
+    for ((name, procedure), crash) in SYNCS.into_iter().flat_map(|sync| crashes.map(|crash| (sync, crash))) {
+        for seed in 0.. {
+            let server = aged(seed, 5);
+            let Storage { disk, dirs, .. } = &server;
+            let files = names_in(&server, dirs);
+            disk.burn_fuse(seed / 2);
+            let is_done = procedure(&server).is_ok() && !disk.is_dead();
+            crash(disk);
+            disk.burn_fuse(u64::MAX);
+
+            // A server that ignores the markers finds no gap either.
+            let found = disk::examine(disk, dirs, &Default::default(), &mut Collect::default());
+            assert!(found.is_ok(), "{name}, seed {seed}: {found:?}");
+
+            let last = server.open(|_| Ok(())).and_then(|()| server.load()).unwrap().tree.zxid();
+            assert!([Zxid(-1), old(6), SYNCED].contains(&last), "{name}, seed {seed}: {last}");
+            if last != SYNCED {
+                procedure(&server).unwrap();
+            }
+
+            disk.power_cut();
+            assert_eq!(names_in(&server, dirs), ["snapshot.500000000".into()].into(), "{name}, seed {seed}");
+            assert!(anywhere(&server).is_superset(&files), "{name}, seed {seed}");
+            assert!(matches!(name, "repair" | "fork") || archived(&server) == files, "{name}, seed {seed}");
+            if is_done && seed % 2 == 1 {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn no_diff_truncation_or_fallback_spans_the_gap() {
+    for synced in [old(9), SYNCED] {
+        let server = aged(0, 3);
+        let Storage { disk, dirs, .. } = &server;
+        sync_to(&server, synced).unwrap();
+        log(&server, synced.next());
+
+        for peer in (1..9).map(old) {
+            assert!(disk::between(disk, dirs, Default::default(), peer, synced.next(), |_, _| Ok(())).is_err());
+            assert!(disk::truncate(disk, dirs, peer, Default::default()).is_err());
+        }
+        disk.remove(&dirs.snapshot_path(synced, Default::default())).unwrap();
+        assert!(server.load().unwrap().loss.is_some());
+    }
+}
+
+#[test]
+fn snapshots_syncs_repairs_and_a_full_disk_delete_no_history() {
+    let server = aged(0, 3);
+    let Storage { disk, dirs, .. } = &server;
+    let files = names_in(&server, dirs);
+
+    disk.set_faults(Faults { capacity: disk.used(), ..Faults::default() });
+    assert!(matches!(sync_to(&server, SYNCED), Err(StoreError::DiskFull { .. })));
+    disk.set_faults(Faults::default());
+    sync_to(&server, SYNCED).unwrap();
+
+    for zxid in (1..10).map(|round| Zxid::new(5, 10 * round)) {
+        server.set_data_aside("damage", false, None).unwrap();
+        sync_to(&server, zxid).unwrap();
+        log(&server, zxid.next());
+        assert!(superseded(disk, dirs).unwrap().len() <= 6);
+    }
+    for counter in 100..105 {
+        server.write_snapshot(&tree_at(&server, Zxid::new(5, counter)), false).unwrap();
+    }
+    assert!(!superseded(disk, dirs).unwrap().is_empty());
+
+    server.make_room().unwrap();
+    assert_eq!(archived(&server), files);
+}
+
+#[test]
+fn a_new_member_and_unfinished_syncs_leave_no_archive() {
+    let (server, _) = member(0, &[]);
+    for zxid in (1..9).map(old) {
+        server.install_snapshot(zxid, &tree_at(&server, zxid)).unwrap();
+    }
+
+    assert!(Archive::list(&server.disk, &server.dirs).unwrap().is_empty());
+    assert_eq!(superseded(&server.disk, &server.dirs).unwrap().len(), 3);
+}
+
+#[test]
+fn a_purge_counts_the_snapshots_on_both_sides_of_a_sync() {
+    for seed in 0..2 {
+        let server = aged(seed, 3);
+        let Storage { disk, dirs, .. } = &server;
+        let foreign = dirs.snapshots.join("history-2026-11/snapshot.1");
+        disk.install(&foreign, Vec::new());
+        let purge = |retain| disk::purge(disk, dirs, retain).unwrap().snapshots;
+
+        let bytes = dirs.sizes(disk).unwrap().logs;
+        sync_to(&server, SYNCED).unwrap();
+        assert_eq!(dirs.sizes(disk).unwrap().logs, bytes);
+        assert!(purge(4).is_empty());
+        assert_eq!(purge(3), ["history-1-0x500000000/snapshot.400000001"]);
+
+        sync_to(&server, Zxid::new(6, 0)).unwrap();
+        purge(3);
+        let left = ["log.400000003", "log.400000004", "snapshot.400000003", "snapshot.500000000"];
+        assert_eq!(Vec::from_iter(archived(&server)), left);
+
+        for counter in 1..3 {
+            server.write_snapshot(&tree_at(&server, Zxid::new(6, counter)), false).unwrap();
+        }
+        purge(3);
+        assert!(Archive::list(disk, dirs).unwrap().is_empty() && disk.is_file(&foreign));
+    }
+}
+
+#[test]
+fn recover_finds_the_data_that_syncs_from_an_empty_leader_have_replaced() {
+    let (server, _) = member(0, &Vec::from_iter((1..100).map(old)));
+    for epoch in [1, 5, 6] {
+        sync_to(&server, Zxid::new(epoch, 0)).unwrap();
+
+        let found = Survivor::examine(&server.disk, server.dirs.clone()).unwrap().superseded;
+        assert_eq!(Vec::from_iter(found.iter().map(|history| history.last)), [old(99)]);
+    }
+}
