@@ -105,6 +105,9 @@ const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";
 const IMPURE_WORDS: &str = "Mutex RwLock Condvar SystemTime Instant TcpStream TcpListener UdpSocket tokio mio:: crossbeam \
      rand::random rand::rng( rand::fill ThreadRng OsRng from_os_rng";
 
+/// The one pure module with a mutex. It guards the tables that the reactors have in common.
+const LEAF_LOCK: &str = "reactor::common::lock";
+
 /// Comments and blank lines do not count towards these limits.
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
@@ -169,7 +172,9 @@ fn every_module_has_a_rule_and_obeys_it() {
 fn purity_violations(module: &Module) -> Vec<String> {
     let text = module.text();
     let std = module.paths_after("std::").into_iter().filter(|path| is_in(path, IMPURE_STD));
-    let words = IMPURE_WORDS.split_whitespace().filter(|word| text.contains(word)).map(str::to_owned);
+    let is_exempt = |word: &str| word == "Mutex" && is_in(&module.path, LEAF_LOCK);
+    let words =
+        IMPURE_WORDS.split_whitespace().filter(|word| text.contains(word) && !is_exempt(word)).map(str::to_owned);
     let found = std.map(|path| format!("std::{}", path.join("::"))).chain(words);
     found.map(|name| format!("{}: a pure module must not use {name}", module.file.display())).collect()
 }

@@ -11,7 +11,8 @@ use super::session_expiry::log_expiry_by_leader;
 use super::{Output, Settings, SharedTree};
 use crate::mutant::{self, Mutant};
 use crate::reactor::{
-    CloseReason, Delivery, Item, Listings, ReadRequest, WaitingRead, execute, keeper, put_write_reply,
+    CloseReason, Common, Delivery, Item, Listings, ReadRequest, WaitingRead, execute, keeper, put_write_reply,
+    reactors_in,
 };
 use crate::state::engine::{ConnectionKey, Engine};
 use crate::state::tree::{Change, Outcome, Tree};
@@ -126,9 +127,7 @@ impl Applier {
             tree.keep_changes(cx.settings.changes_bytes_max);
         }
 
-        // The results that are kept for held clients may register watches.
-        let is_watching = |reactor| clients.hold.is_some() || cx.shared.is_watching(reactor);
-        let changes = (0..cx.settings.reactors).any(is_watching).then_some(&mut self.changes);
+        let changes = cx.shared.common().wants_changes().then_some(&mut self.changes);
         let ttl_nodes = tree.ttl_count();
         let outcome = clients.engine.apply(tree, &record, changes);
         count_written(&mut cx.metrics.readings, &record.txn, &outcome, tree.ttl_count() - ttl_nodes);
@@ -138,7 +137,7 @@ impl Applier {
         if let Some(requester) = requester.filter(|requester| requester.opens.is_none()) {
             self.put_reply(requester, &record, outcome, cx.settings);
         }
-        self.deliver_changes(is_watching);
+        self.deliver_changes(cx.shared.common());
 
         // The session may have moved to another connection, or have expired while it was connected.
         let last_connection = if closes { clients.engine.sessions.remove(session) } else { None };
@@ -201,20 +200,26 @@ impl Applier {
         engine: &Engine,
         cx: &mut Context<impl SharedTree>,
     ) {
+        if requester.reads.is_empty() {
+            return;
+        }
+
         let ConnectionKey { reactor, number } = requester.connection;
+        let of_each = (0..).zip(&self.deliveries).map(|(id, it)| cx.shared.undelivered_bytes(id) + it.bytes.len());
+        let of_all: usize = of_each.sum();
         let delivery = self.delivery(requester.connection);
+        let undelivered = of_all - delivery.bytes.len();
         let field_max = cx.settings.field_max;
 
         for read in &requester.reads {
             let WaitingRead { xid, op, refused, ref body, ref identities, .. } = *read;
             let request = ReadRequest { xid, op, body, session, identities, field_max, refused };
             let start = delivery.bytes.len();
-            let undelivered = cx.shared.undelivered_bytes(reactor);
 
             if delivery.read_ahead_behind(undelivered, tree, &engine.rules().policy, number, read, &request) {
                 // The read may register a watch, so the reactor must receive all later changes, including those of this
                 // batch.
-                cx.shared.set_watching(reactor);
+                cx.shared.common().expecting_watches.insert(reactor);
             }
             read.count_namespace(&mut cx.metrics.readings, &request, &delivery.bytes[start..]);
         }
@@ -288,10 +293,16 @@ impl Applier {
         self.frame.clear();
     }
 
-    fn deliver_changes(&mut self, is_watching: impl Fn(u16) -> bool) {
-        for change in self.changes.drain(..).map(Arc::new) {
-            for (_, delivery) in (0..).zip(&mut self.deliveries).filter(|(reactor, _)| is_watching(*reactor)) {
-                delivery.items.push(Item::Change(change.clone()));
+    fn deliver_changes(&mut self, common: &Common) {
+        for change in self.changes.drain(..) {
+            let recipients = common.recipients(&change);
+            if recipients == 0 {
+                continue;
+            }
+
+            let change = Arc::new(change);
+            for reactor in reactors_in(recipients) {
+                self.deliveries[usize::from(reactor)].items.push(Item::Change(change.clone()));
             }
         }
     }

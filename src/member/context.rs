@@ -6,7 +6,7 @@ use super::metrics::Metrics;
 use super::role::Ending;
 use super::{Now, Output, Settings, SharedTree, Status};
 use crate::consensus::zab::LinkId;
-use crate::reactor::{CloseReason, Delivery, Item};
+use crate::reactor::{CloseReason, Delivery, Item, reactors_in};
 use crate::state::engine::ConnectionKey;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
@@ -47,6 +47,10 @@ impl<S: SharedTree> Context<'_, S> {
 
     pub fn wake_reactors(&mut self) {
         (0..self.settings.reactors).for_each(|reactor| self.emit(Output::Wake(reactor)));
+    }
+
+    pub fn wake_withholding_reactors(&mut self) {
+        reactors_in(self.shared.common().withholding.waiters()).for_each(|reactor| self.emit(Output::Wake(reactor)));
     }
 
     pub fn disconnect(&mut self, connection: ConnectionKey, reason: CloseReason) {

@@ -107,7 +107,7 @@ impl Clients {
         // The leader may have expired these sessions before it gave the proof.
         self.close_overdue_leases(cx);
         if self.leases.renew(applied, cx.now.ms()) {
-            cx.wake_reactors();
+            cx.wake_withholding_reactors();
         }
     }
 

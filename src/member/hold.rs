@@ -196,8 +196,6 @@ impl Clients {
                 self.engine.local_sessions.remove(session);
             }
 
-            // The deliveries may register watches.
-            (0..cx.settings.reactors).for_each(|reactor| cx.shared.set_watching(reactor));
             cx.shared.pause_reactors(false);
         });
         cx.wake_reactors();

@@ -15,7 +15,7 @@ use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::disk::markers::{Committed, MemberState};
 use crate::disk::{EpochFile, Epochs};
-use crate::reactor::{Delivery, Submission};
+use crate::reactor::{Common, Delivery, Submission};
 use crate::state::engine::ConnectionKey;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
@@ -378,10 +378,8 @@ pub trait SharedTree {
     fn deliver(&self, reactor: u16, delivery: Delivery);
     /// The bytes of replies in a reactor's mailbox.
     fn undelivered_bytes(&self, reactor: u16) -> usize;
-    /// Whether a reactor has watches, and so needs every change.
-    fn is_watching(&self, reactor: u16) -> bool;
-    /// Records that a delivery will register a watch in this reactor.
-    fn set_watching(&self, reactor: u16);
+    /// Tells which reactors need a change or a renewed lease.
+    fn common(&self) -> &Common;
     /// Pauses or resumes all reactors; the two alternate. A reactor that sees the change also sees the earlier deliveries.
     fn pause_reactors(&self, is_paused: bool);
 }

@@ -1,12 +1,14 @@
 //! Rate limits for log messages about misbehaving clients. A single client could otherwise fill the disk, and the
 //! messages are written under the tree's read lock. A message's `withheld` field counts those suppressed before it.
 
+use super::common::Lock;
 use super::handshake::hint_of;
 use super::large_replies::LargeReplies;
 use super::slow::SlowRequests;
 use super::{CloseReason, Number, Reactor, Turn};
 use crate::policy::throttle::{LogLimiter, TooManyLargeRequests};
 use crate::telemetry::metrics;
+use std::sync::Arc;
 
 /// The shortest time between two messages of one topic.
 const INTERVAL_MS: i64 = 1_000;
@@ -34,10 +36,10 @@ impl Topic {
     const COUNT: usize = Topic::TooManyLargeRequests as usize + 1;
 }
 
-/// The rate limits of all messages that clients can cause.
-#[derive(Debug)]
+/// The rate limits of all messages that clients can cause. Clones share them.
+#[derive(Debug, Clone)]
 pub(super) struct ClientLog {
-    limiters: [LogLimiter; Topic::COUNT],
+    limiters: Arc<Lock<[LogLimiter; Topic::COUNT]>>,
     pub slow: SlowRequests,
     pub large_replies: LargeReplies,
 }
@@ -45,7 +47,7 @@ pub(super) struct ClientLog {
 impl Default for ClientLog {
     fn default() -> Self {
         ClientLog {
-            limiters: [const { LogLimiter::new(INTERVAL_MS) }; Topic::COUNT],
+            limiters: Arc::new(Lock::new([const { LogLimiter::new(INTERVAL_MS) }; Topic::COUNT])),
             slow: SlowRequests::default(),
             large_replies: LargeReplies::default(),
         }
@@ -55,7 +57,7 @@ impl Default for ClientLog {
 impl ClientLog {
     /// If a message may be logged now, returns how many of its topic were suppressed since the last one.
     pub(super) fn pass(&mut self, topic: Topic, now_ms: i64) -> Option<u64> {
-        self.limiters[topic as usize].pass(now_ms)
+        self.limiters.with(|limiters| limiters[topic as usize].pass(now_ms))
     }
 }
 

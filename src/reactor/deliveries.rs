@@ -5,7 +5,7 @@ use super::auditing::{OrphanedWrites, split_reply};
 use super::limits::SMALL_REPLY;
 use super::messages::CloseReasons;
 use super::queue::PendingWrite;
-use super::{CloseReason, Delivery, Item, Listings, Number, Reactor, Turn, keeper, statistics};
+use super::{CloseReason, Delivery, Item, Number, Reactor, Turn, keeper, statistics};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::proto::{ErrorCode, Zxid};
@@ -23,6 +23,11 @@ impl Reactor {
     ) {
         deliveries.into_iter().for_each(|delivery| self.process_delivery(tree, delivery, now_ms, turn));
         self.fan_out.forget_verdicts();
+        // During a pause, the core keeps the results of carried reads back.
+        if !self.mode.is_paused() {
+            self.common.expecting_watches.remove(self.index);
+        }
+
         self.flush_events(turn);
         self.work.begin_deliveries();
         let mut unblocked = std::mem::take(&mut self.unblocked);
@@ -49,7 +54,7 @@ impl Reactor {
         for item in delivery.items {
             reasons.skip_reply(&item);
             match item {
-                Item::Change(change) => self.notify(tree, &change, now_ms, turn),
+                Item::Change(change) => self.process_change(tree, change, now_ms, turn),
                 Item::Written { number, bytes, xid, zxid, close } => {
                     self.complete_write(number, (xid, zxid, &delivery.bytes[bytes]), close, now_ms, turn);
                 }
@@ -178,7 +183,7 @@ impl Reactor {
         turn.submissions.clear();
         self.unblocked.clear();
         // The tree may be replaced by one that uses the same node ids for other znodes.
-        self.listings = Listings::default();
+        self.listings.begin_era(self.mode.era());
         // The core no longer replies to the writes in flight.
         self.orphaned_writes = OrphanedWrites::default();
     }

@@ -2,18 +2,22 @@
 //! `watches` finds the watchers of a path, and `send_queue` schedules the socket writes.
 
 use super::buffer::KEEP;
+use super::common::Lock;
 use super::read::{event, put_event};
 use super::{CloseReason, Number, Reactor, Turn, statistics};
 use crate::security::auth::Verdicts;
 use crate::state::tree::{Audience, Change, ChangeKind, Tree};
-use crate::telemetry::metrics::{self, Summary};
+use crate::telemetry::metrics;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::READ;
+use hashbrown::HashMap;
 use std::sync::Arc;
 
 /// An event for at least this many connections is stored once and shared between them, unless it is small and can be
 /// sent at once.
 const SHARED_WATCHERS_MIN: usize = 4;
+/// The capacity that [`WatcherCounts`] keeps while it is empty.
+const SUMS_KEPT: usize = 1_024;
 
 struct Event<'a> {
     zxid: Zxid,
@@ -38,30 +42,74 @@ impl FanOut {
     }
 }
 
+/// How many watchers a change has triggered: of the znode's data, of its children, and of its parent's children.
+type Triggered = [usize; 3];
+
+/// The sums for the changes that some reactors have yet to process, by the address of each change.
+#[derive(Debug, Default)]
+pub(super) struct WatcherCounts(Lock<HashMap<usize, Triggered>>);
+
+impl WatcherCounts {
+    /// Adds one reactor's part. The reactor with the last reference to the change gets the sum.
+    fn add(&self, change: Arc<Change>, part: Triggered) -> Option<Triggered> {
+        let address = Arc::as_ptr(&change).addr();
+
+        self.0.with(|sums| {
+            let earlier = sums.remove(&address).unwrap_or_default();
+            let sum = std::array::from_fn(|index| earlier[index] + part[index]);
+            if Arc::into_inner(change).is_none() {
+                sums.insert(address, sum);
+                return None;
+            }
+
+            if sums.is_empty() {
+                sums.shrink_to(SUMS_KEPT);
+            }
+            Some(sum)
+        })
+    }
+}
+
 impl Reactor {
-    /// Triggers the watches on a changed znode, then the child watches on its parent. Only watchers with READ
-    /// permission get an event.
-    pub(super) fn notify(&mut self, tree: &Tree, change: &Change, now_ms: i64, turn: &mut Turn) {
-        if self.watches.is_empty() {
-            return;
-        }
-        let mut watchers = std::mem::take(&mut self.fan_out.watchers);
-        let counted = match change.kind {
+    /// Sends the events of a change, and records how many watchers it has triggered, if any
+    /// (`WatchManager.triggerWatch`).
+    pub(super) fn process_change(&mut self, tree: &Tree, change: Arc<Change>, now_ms: i64, turn: &mut Turn) {
+        let of_node = match change.kind {
             ChangeKind::Created => metrics::NODE_CREATED_WATCH_COUNT,
             ChangeKind::Deleted => metrics::NODE_DELETED_WATCH_COUNT,
             ChangeKind::DataSet => metrics::NODE_CHANGED_WATCH_COUNT,
         };
+
+        let own = self.notify(tree, &change, now_ms, turn);
+        let all = if self.common.reactors == 1 { Some(own) } else { self.common.watcher_counts.add(change, own) };
+
+        for (count, summary) in all.into_iter().flatten().zip([of_node, of_node, metrics::NODE_CHILDREN_WATCH_COUNT]) {
+            if count > 0 {
+                self.readings.record(summary, count as i64);
+            }
+        }
+    }
+
+    /// Triggers the watches on a changed znode, then the child watches on its parent. Only watchers with READ
+    /// permission get an event.
+    fn notify(&mut self, tree: &Tree, change: &Change, now_ms: i64, turn: &mut Turn) -> Triggered {
+        let mut triggered = Triggered::default();
+        if self.watches.is_empty() {
+            return triggered;
+        }
+
+        let mut watchers = std::mem::take(&mut self.fan_out.watchers);
         let kind = event::of(change.kind);
         let mut frame = Vec::new();
         let path: &str = if change.path.is_empty() { "/" } else { &change.path };
         let node_event = Event { zxid: change.zxid, kind, path, audience: &change.audience };
         self.watches.trigger_data(path, &mut watchers);
-        self.count_triggered(counted, &watchers);
+        triggered[0] = watchers.len();
         self.send_event(tree, &watchers, &node_event, &mut frame, now_ms, turn);
         if change.kind == ChangeKind::Deleted {
             let already = std::mem::take(&mut watchers);
             self.watches.trigger_child(path, &mut watchers);
-            self.count_triggered(counted, &watchers);
+            triggered[1] = watchers.len();
             watchers.retain(|number| already.binary_search(number).is_err());
             self.send_event(tree, &watchers, &node_event, &mut frame, now_ms, turn);
         }
@@ -70,20 +118,14 @@ impl Reactor {
         {
             let parent = if parent.is_empty() { "/" } else { parent };
             self.watches.trigger_child(parent, &mut watchers);
-            self.count_triggered(metrics::NODE_CHILDREN_WATCH_COUNT, &watchers);
+            triggered[2] = watchers.len();
             frame.clear();
             let (kind, audience) = (event::CHILDREN_CHANGED, &change.parent_audience);
             let parent_event = Event { kind, path: parent, audience, ..node_event };
             self.send_event(tree, &watchers, &parent_event, &mut frame, now_ms, turn);
         }
         self.fan_out.watchers = watchers;
-    }
-
-    /// Records how many watchers a change has triggered, if any (`WatchManager.triggerWatch`).
-    fn count_triggered(&mut self, summary: Summary, watchers: &[Number]) {
-        if !watchers.is_empty() {
-            self.readings.record(summary, watchers.len() as i64);
-        }
+        triggered
     }
 
     fn send_event(

@@ -18,7 +18,7 @@ use crate::wire::proto::{ErrorCode, OpCode};
 
 /// The most bytes of requests that are buffered for a client that is not reading its replies.
 pub const INPUT_MAX: usize = 128 << 20;
-/// The limit on the bytes of requests that a reactor buffers for all clients that are not reading their replies. It
+/// The limit on the bytes of requests that a server buffers for all clients that are not reading their replies. It
 /// falls when more than a few clients have a backlog.
 pub const INPUT_OF_ALL_MAX: usize = 4 * INPUT_MAX;
 
@@ -148,6 +148,9 @@ impl Reactor {
             None => {
                 self.watches.remove_closed(ITERATION_WORK);
                 self.flush_withheld(now_ms, turn);
+                if self.common.over_watch_limit.remove(self.index) {
+                    self.limit_watches(0, now_ms, turn);
+                }
             }
         }
         if is_late {

@@ -3,23 +3,42 @@
 //! what is sent.
 
 use super::Connection;
+use super::common::Lock;
 use super::watches::hash_of;
 use crate::wire::proto::OpCode;
+use std::sync::Arc;
 
 /// The longest frame that the client accepts, with its length in front.
 const FRAME_BYTES_MAX: usize = 0xfffff + size_of::<i32>();
-/// In each interval, a reactor logs at most [`LINES_MAX`] lines, and only one for the same operation and path.
+/// In each interval, a server logs at most [`LINES_MAX`] lines, and only one for the same operation and path.
 const INTERVAL_MS: i64 = 60_000;
 const LINES_MAX: usize = 10;
 /// A longer path is truncated in the log.
 const PATH_BYTES_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
-pub(super) struct LargeReplies {
+struct Lines {
     /// The operation, the hash of the path and the time of each recent line.
     logged: Vec<(Option<OpCode>, u64, i64)>,
     withheld: u64,
 }
+
+impl Lines {
+    /// If this line may be logged, returns how many were suppressed before it.
+    fn pass(&mut self, op: Option<OpCode>, hash: u64, now_ms: i64) -> Option<u64> {
+        self.logged.retain(|(.., at_ms)| now_ms - at_ms < INTERVAL_MS);
+        if self.logged.len() >= LINES_MAX || self.logged.iter().any(|line| (line.0, line.1) == (op, hash)) {
+            self.withheld += 1;
+            return None;
+        }
+
+        self.logged.push((op, hash, now_ms));
+        Some(std::mem::take(&mut self.withheld))
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct LargeReplies(Arc<Lock<Lines>>);
 
 impl LargeReplies {
     /// Logs a frame if it is too large. `op` is `None` for a watch event. The path of a multi is that of its first
@@ -43,19 +62,15 @@ impl LargeReplies {
     fn log(&mut self, to: &Connection, op: Option<OpCode>, bytes: usize, path: Option<&str>, now_ms: i64) {
         let path = path.map(|path| &path[..path.floor_char_boundary(PATH_BYTES_MAX)]);
         let hash = path.map_or(0, hash_of);
-        self.logged.retain(|(.., at_ms)| now_ms - at_ms < INTERVAL_MS);
-        if self.logged.len() >= LINES_MAX || self.logged.iter().any(|line| (line.0, line.1) == (op, hash)) {
-            self.withheld += 1;
-            return;
-        }
-        self.logged.push((op, hash, now_ms));
+        let Some(withheld) = self.0.with(|lines| lines.pass(op, hash, now_ms)) else { return };
+
         tracing::warn!(
             peer = %to.remote,
             session = format_args!("0x{:x}", to.session().unwrap_or(0)),
             op = op.map(tracing::field::display),
             path,
             length = bytes - size_of::<i32>(),
-            withheld = std::mem::take(&mut self.withheld),
+            withheld,
             "a {} exceeds the default jute.maxbuffer of clients; a Java client disconnects unless its limit is raised",
             if op.is_some() { "reply" } else { "watch event" }
         );

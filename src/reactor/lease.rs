@@ -42,7 +42,10 @@ impl Reactor {
             }
             return true;
         };
-        let may_send = !is_held && touch.is_leased(now_ms());
+
+        let now_ms = now_ms();
+        let is_leased = || !is_held && touch.is_leased(now_ms);
+        let may_send = is_leased() || self.common.withholding.wait_for(self.index, is_leased);
         if may_send {
             touch.set_answered();
             self.withheld.connections.remove(&number);
@@ -77,5 +80,9 @@ impl Reactor {
             }
             true
         });
+
+        if self.withheld.connections.is_empty() {
+            self.common.withholding.remove(self.index);
+        }
     }
 }

@@ -1,25 +1,25 @@
-//! Limits the memory and work that clients can tie up in a reactor (BOUNDED), and decides which connection waits or is
+//! Limits the memory and work that clients can tie up in a server (BOUNDED), and decides which connection waits or is
 //! closed when a limit is reached.
 //!
 //! Small requests and replies always pass. A large reply, a large request and an expensive write each need space in a
-//! pool, a budget that the reactor's connections share. If the pool is full, only that connection waits. A pool that
+//! pool, a budget that all connections share. If the pool is full, only that connection waits. A pool that
 //! slow clients fill is extended. Only when it can grow no further are the stalled holders closed (see `sweep.rs`).
 //! Watches and watch events cannot wait, so a connection that has too many is closed.
 
-use super::client_log::Topic;
-use super::connection::{Connection, State};
-use super::pool::{Backlog, Pool};
+mod enforcement;
+
+use super::common::Total;
+use super::connection::Connection;
+use super::pool::{Backlog, Pool, SharedPool};
 use super::shared_replies::{Body, Share, SharedReplies, Splice};
-use super::watches::TABLE_BYTES_MAX;
-use super::work::{HEAVY_MS, HEAVY_WORK};
-use super::{Buffer, CloseReason, Number, Reactor, Turn};
+use super::{Buffer, CloseReason, Number};
 use super::{EVENTS_MAX, EVENTS_OF_ALL_MAX, INPUT_MAX, INPUT_OF_ALL_MAX, LANE_BYTES_MAX, OUTPUT_SOFT_MAX};
-use crate::policy::guard::Shortage;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The pool for large unsent replies, for the whole server. Large requests have a pool of the same size.
 pub(crate) const POOL_BYTES: usize = 16 << 20;
-/// The smallest share of [`POOL_BYTES`] that a reactor gets.
+/// The size of these pools on a server with very little memory.
 const POOL_BYTES_MIN: usize = 4 << 20;
 /// The most by which each of these two pools is extended for slow clients, for the whole server.
 const EXTENSION_BYTES_MAX: usize = 256 << 20;
@@ -31,12 +31,9 @@ const POOL_HOLDERS_MIN: usize = 3;
 pub(crate) const SMALL_REPLY: usize = 48 << 10;
 /// A request up to this size never waits for the pool.
 const SMALL_REQUEST: usize = 32 << 10;
-/// The limit on the estimated cost of a reactor's outstanding writes, in the units of `work.rs`. It bounds latency, as
-/// a write waits for all earlier ones.
+/// The limit on the estimated cost of all outstanding writes, in the units of `work.rs`. It bounds latency, as
+/// a write waits for all earlier ones, and the requests that a follower queues for the leader.
 pub(crate) const WRITE_WORK_MAX: usize = 8 << 20;
-/// The limit on the estimated cost of outstanding writes for the whole server. It also bounds the requests that a
-/// follower queues for the leader.
-const WRITE_WORK_OF_ALL_MAX: usize = 4 * WRITE_WORK_MAX;
 /// A connection whose writes in flight have at most this much work never waits for the pool.
 const SMALL_WRITES: usize = 32 << 10;
 /// The limit on the estimated reply bytes of one connection's carried reads: the queued reads that go to the member
@@ -46,10 +43,6 @@ const CARRIED_BYTES_MAX: usize = 256 << 10;
 const TIGHT_OUTPUT: usize = 8 << 10;
 /// Replaces [`LANE_BYTES_MAX`] and the size of a socket read while unprocessed requests take half of their pool.
 pub(super) const TIGHT_INPUT: usize = 8 << 10;
-/// The memory for the watches of one connection: about four million watches with short paths.
-const WATCH_BYTES_MAX: usize = 512 << 20;
-/// The capacity, in entries, that `Watches::journal` keeps after it is emptied.
-const JOURNAL_KEPT: usize = 1_024;
 
 /// The resources that have a pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,46 +133,61 @@ impl Usage {
     }
 }
 
-/// The limits of one reactor, and how much of each is used.
+/// What all reactors use together. [`Limits`] describes the fields.
+#[derive(Debug, Default)]
+pub(super) struct Totals {
+    pools: [Arc<SharedPool>; 3],
+    shared_replies: SharedReplies,
+    input: Total,
+    queued_input: Total,
+    queued_events: Total,
+    read_ahead: Backlog,
+    events: Backlog,
+    stalled_events: Backlog,
+}
+
+/// One reactor's view of the server's limits, and of how much of each is used.
 #[derive(Debug)]
 pub(super) struct Limits {
     pools: [Pool; 3],
     shared_replies: SharedReplies,
-    reactors: usize,
     /// The memory that the server may use.
     memory: usize,
     /// Bytes in the input buffers of all connections.
-    input: usize,
+    input: Total,
+    /// The part of the pool for requests that waited for the server at the last sweeps, and this reactor's part of it.
+    queued_input: Total,
+    own_queued_input: usize,
+    /// Bytes of the events in the send queues.
+    pub queued_events: Total,
     /// The part of `input` that was read from clients that were not reading their replies.
     read_ahead: Backlog,
     /// Watch events that clients have not read.
     events: Backlog,
     /// The part of `events` that was added since the client's full socket last accepted any output.
     stalled_events: Backlog,
-    /// Memory for the watches of the other reactors.
-    pub other_watches: usize,
-    /// Memory for this reactor's watches, as last published to the other reactors.
-    published_watches: usize,
 }
 
 impl Limits {
-    pub(super) fn new(reactors: usize, memory: usize) -> Self {
-        let bytes = (POOL_BYTES.min(memory / 16) / reactors).max(POOL_BYTES_MIN);
+    pub(super) fn new(totals: &Totals, reactor: u16, memory: usize) -> Self {
+        let bytes = (memory / 16).clamp(POOL_BYTES_MIN, POOL_BYTES);
+        let [output, input, writes] = &totals.pools;
+
         Limits {
             pools: [
-                Pool::new(bytes, SMALL_REPLY, POOL_HOLDERS_MIN),
-                Pool::new(bytes, SMALL_REQUEST, POOL_HOLDERS_MIN),
-                Pool::new(WRITE_WORK_MAX.min(WRITE_WORK_OF_ALL_MAX / reactors), SMALL_WRITES, 1),
+                Pool::new(output, reactor, bytes, SMALL_REPLY, POOL_HOLDERS_MIN),
+                Pool::new(input, reactor, bytes, SMALL_REQUEST, POOL_HOLDERS_MIN),
+                Pool::new(writes, reactor, WRITE_WORK_MAX, SMALL_WRITES, 1),
             ],
-            reactors,
             memory,
-            shared_replies: SharedReplies::default(),
-            input: 0,
-            read_ahead: Backlog::default(),
-            events: Backlog::default(),
-            stalled_events: Backlog::default(),
-            other_watches: 0,
-            published_watches: 0,
+            shared_replies: totals.shared_replies.clone(),
+            input: totals.input.share(),
+            queued_input: totals.queued_input.share(),
+            own_queued_input: 0,
+            queued_events: totals.queued_events.share(),
+            read_ahead: totals.read_ahead.share(),
+            events: totals.events.share(),
+            stalled_events: totals.stalled_events.share(),
         }
     }
 
@@ -197,22 +205,23 @@ impl Limits {
     }
 
     fn extension_max(&self) -> usize {
-        self.scaled(EXTENSION_BYTES_MAX) / self.reactors
+        self.scaled(EXTENSION_BYTES_MAX)
     }
 
     /// Makes room beside the connections that hold replies or requests. `queued_input` is the part that waits for the
     /// server: more space would only lengthen that queue.
-    pub(super) fn extend_pools(&mut self, queued_input: usize) {
-        let most = self.extension_max();
-        let [output, input, _] = &mut self.pools;
-        output.extend(0, most);
-        input.extend(queued_input, most);
+    pub(super) fn extend_pools(&mut self, queued_input: usize, interval_ms: i64, now_ms: i64) {
+        self.queued_input.replace(std::mem::replace(&mut self.own_queued_input, queued_input), queued_input);
+
+        let [output, input, _] = &self.pools;
+        output.extend(0, self.extension_max(), interval_ms, now_ms);
+        input.extend(self.queued_input.get(), self.extension_max(), interval_ms, now_ms);
     }
 
     /// The reason to close a stalled connection, if it holds memory that others wait for and cannot get otherwise.
     pub(super) fn blocks_others(&self, connection: &Connection) -> Option<CloseReason> {
         let is_short =
-            |resource| self.pool(resource).has_waiting() && self.pool(resource).extension >= self.extension_max();
+            |resource| self.pool(resource).has_waiting() && self.pool(resource).extension() >= self.extension_max();
         let holds = |resource| self.counted(connection, resource) > 0;
         let holds_replies = holds(Resource::Output) || connection.usage.shared_reply.is_some();
 
@@ -261,18 +270,18 @@ impl Limits {
 
     fn is_output_tight(&self) -> bool {
         let pool = self.pool(Resource::Output);
-        pool.total > pool.max / 2
+        pool.total.get() > pool.max / 2
     }
 
     /// Whether unsent replies exceed twice the limit of their pool, the most that [`Limits::reply_max`] allows for.
     pub(super) fn is_output_overrun(&self) -> bool {
         let pool = self.pool(Resource::Output);
-        pool.total > 2 * pool.max + pool.extension
+        pool.total.get() > 2 * pool.max + pool.extension()
     }
 
     pub(super) fn is_input_tight(&self) -> bool {
         let pool = self.pool(Resource::Input);
-        self.input + pool.total > pool.max / 2
+        self.input.get() + pool.total.get() > pool.max / 2
     }
 
     /// Whether a connection's unsent output stops its next request.
@@ -300,27 +309,24 @@ impl Limits {
 
     /// How much more input may be buffered to learn whether clients with a backlog are alive (see `backlog.rs`).
     pub(super) fn backlog_room(&self) -> usize {
-        (self.read_ahead_max() / self.reactors).max(POOL_BYTES_MIN).saturating_sub(self.input)
+        self.read_ahead_max().max(POOL_BYTES_MIN).saturating_sub(self.input.get())
     }
 
     pub(super) fn is_read_ahead_full(&self) -> bool {
-        self.read_ahead.bytes >= self.limit_of(&self.read_ahead, INPUT_OF_ALL_MAX)
-    }
-
-    fn limit_of(&self, backlog: &Backlog, most: usize) -> usize {
-        backlog.limit(self.pool(Resource::Input).max, self.scaled(most), self.reactors)
+        let most = self.read_ahead.limit(self.pool(Resource::Input).max, self.scaled(INPUT_OF_ALL_MAX));
+        self.read_ahead.bytes.get() >= most
     }
 
     /// Whether a connection has to be closed for its unread events. A client that is reading gets a higher limit than a
     /// stalled one, because a single transaction may cause a million events.
-    pub(super) fn has_too_many_events(&mut self, connection: &Connection) -> bool {
+    pub(super) fn has_too_many_events(&self, connection: &Connection) -> bool {
         let (unread, stalled) = (connection.usage.events_waiting, connection.usage.events_stalled);
         let of_all = self.scaled(EVENTS_OF_ALL_MAX);
         let most = if connection.is_socket_full { of_all } else { 2 * of_all };
-        // A slow reader's socket may accept nothing for seconds, so the limit does not fall below this reactor's part.
-        let stalled_max = self.limit_of(&self.stalled_events, EVENTS_OF_ALL_MAX).max(of_all / self.reactors);
+        // A slow reader's socket may accept nothing for seconds, so the limit does not fall with their number.
+        let stalled_max = of_all.max(self.pool(Resource::Input).max);
         unread > self.scaled(EVENTS_MAX)
-            || self.events.bytes > most && unread > of_all / self.events.clients.max(1)
+            || self.events.bytes.get() > most && unread > of_all / self.events.clients().max(1)
             || stalled > 0 && self.stalled_events.is_over_share(stalled, stalled_max)
     }
 
@@ -336,7 +342,7 @@ impl Limits {
         let pool = self.pool(Resource::Output);
         let reserve = match is_last {
             true => Some(pool.max),
-            false => connection.reading.part_of(pool.max).filter(|_| pool.extension > 0),
+            false => connection.reading.part_of(pool.max).filter(|_| pool.extension() > 0),
         };
 
         let has_reserve = connection.output.is_empty() && reserve.is_some_and(|bytes| pool.has_space(pool.max + bytes));
@@ -355,9 +361,13 @@ impl Limits {
 
     /// Queues a connection until the pool has space. `needed` is then reserved for it.
     pub(super) fn wait(&mut self, number: Number, connection: &mut Connection, resource: Resource, needed: usize) {
-        let pool = &mut self.pools[resource as usize];
-        connection.usage.waits_for = Some((resource, pool.capped(needed)));
-        pool.enqueue(number, &mut connection.usage.is_queued[resource as usize]);
+        let pool = self.pool(resource);
+        let needed = pool.capped(needed);
+
+        connection.usage.waits_for = Some((resource, needed));
+        if !std::mem::replace(&mut connection.usage.is_queued[resource as usize], true) {
+            pool.enqueue(number, needed);
+        }
     }
 
     /// Reserves space for a large frame that is partly received, or makes the connection wait for it. The whole frame
@@ -376,14 +386,14 @@ impl Limits {
 
     /// Takes the input buffer out of a connection, and stops counting it.
     pub(super) fn take_input(&mut self, connection: &mut Connection) -> Buffer {
-        self.input -= connection.input.len();
+        self.input.replace(connection.input.len(), 0);
         std::mem::take(&mut connection.input)
     }
 
     /// Returns the unprocessed rest of [`Limits::take_input`] to the connection.
     pub(super) fn keep_input(&mut self, connection: &mut Connection, input: Buffer) {
         assert_eq!(connection.input.len(), 0, "ORDER-2: buffered requests would be overwritten");
-        self.input += input.len();
+        self.input.replace(0, input.len());
         connection.input = input;
     }
 
@@ -446,152 +456,5 @@ impl Limits {
         self.events.set(&mut connection.usage.events_waiting, 0);
         self.stalled_events.set(&mut connection.usage.events_stalled, 0);
         self.account(connection);
-    }
-}
-
-impl Reactor {
-    /// Sets how many reactors share the server's limits, and the memory that the process may use. If `memoryBudgetInMb`
-    /// is lower than `memory`, it applies instead. Called before the first connection.
-    pub(crate) fn share_limits(&mut self, reactors: usize, memory: Option<u64>) {
-        let memory = memory.into_iter().chain(self.settings.budget.memory()).min();
-        self.limits = Limits::new(reactors, memory.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX));
-    }
-
-    /// Follows a raised memory budget. A lower one waits for the next start, because it could close connections.
-    pub(crate) fn raise_memory(&mut self, memory: Option<u64>) {
-        let memory = memory.into_iter().chain(self.settings.budget.memory()).min();
-        self.limits.memory =
-            self.limits.memory.max(memory.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX));
-    }
-
-    /// Whether another iteration is due without any input: a pool has space for a waiting connection, watches are left
-    /// to remove, or events are left to send.
-    pub(crate) fn needs_step(&self) -> bool {
-        self.limits.pools.iter().any(Pool::has_next) || self.watches.has_closed() || !self.send_queue.is_empty()
-    }
-
-    /// Whether a connection has recently needed much work in one iteration.
-    pub(crate) fn is_heavy(&self, number: Number, now_ms: impl FnOnce() -> i64) -> bool {
-        self.connections.get(number).is_some_and(|connection| connection.activity.is_heavy(now_ms))
-    }
-
-    /// Whether a connection has requests that wait for a pool, or writes in flight that count against one.
-    pub(crate) fn is_pooled(&self, number: Number) -> bool {
-        let open = self.connections.get(number).filter(|connection| !matches!(connection.state, State::Closing));
-        open.is_some_and(|connection| connection.usage.is_waiting() || connection.queue.write_work() > SMALL_WRITES)
-    }
-
-    /// The work of all iterations so far. It wraps around.
-    pub(crate) fn work_done(&self) -> usize {
-        self.work.total()
-    }
-
-    /// Reserves free pool space for waiting connections, and has the driver resume them.
-    pub(super) fn admit_waiting(&mut self, turn: &mut Turn) {
-        for resource in Resource::ALL {
-            while let Some(number) = self.limits.pools[resource as usize].next() {
-                let Some(connection) = self.connections.get_mut(number) else { continue };
-                connection.usage.is_queued[resource as usize] = false;
-                if let Some(needed) = connection.usage.waits_for.take_if(|(needed, _)| *needed == resource) {
-                    connection.usage.granted = Some(needed);
-                    self.limits.account(connection);
-                    turn.flush.push(number);
-                }
-            }
-        }
-    }
-
-    /// Charges a connection with the work since the meter showed `work_before`, and updates its usage.
-    pub(super) fn charge(&mut self, number: Number, work_before: usize, now_ms: i64, turn: &mut Turn) {
-        let work = self.work.charge_since(work_before);
-        let Some(connection) = self.connections.get_mut(number) else { return };
-        if work >= HEAVY_WORK || work > 0 && (connection.backpressure.is_held_back() || connection.usage.is_waiting()) {
-            connection.activity.mark_heavy(now_ms + HEAVY_MS);
-        }
-        // Reserved pool space is valid only for the request that waited for it.
-        if work > 0 {
-            connection.usage.consume_grant();
-        }
-        self.limits.account(connection);
-        if let Some(grown_bytes) = self.watches.take_grown() {
-            self.limit_watches(grown_bytes, now_ms, turn);
-        }
-    }
-
-    /// All watches together may take half of the memory. Those of one connection may take a quarter, and an eighth once
-    /// the memory budget is used up. The connections are searched only if the total or `suspect_bytes`, the most that one
-    /// of them may have reached, is above its limit.
-    pub(super) fn limit_watches(&mut self, suspect_bytes: usize, now_ms: i64, turn: &mut Turn) {
-        let Limits { memory, reactors, other_watches, .. } = self.limits;
-        let is_short = self.settings.budget.shortages().any(|shortage| shortage == Shortage::Memory);
-        let of_one = WATCH_BYTES_MAX.min(memory / if is_short { 8 } else { 4 });
-        let of_all = (memory / 2).saturating_sub(other_watches).max(memory / 2 / reactors).min(TABLE_BYTES_MAX);
-
-        while (suspect_bytes > of_one || self.watches.bytes() > of_all)
-            && let Some(largest) = self.watches.largest()
-            && (self.watches.bytes() > of_all || self.watches.bytes_of(largest) > of_one)
-        {
-            self.evict(largest, CloseReason::TooManyWatches, now_ms, turn);
-        }
-    }
-
-    /// Closes a connection and frees what it holds at once. Its session stays, so the client can reconnect.
-    pub(super) fn evict(&mut self, number: Number, reason: CloseReason, now_ms: i64, turn: &mut Turn) {
-        let watch_bytes = self.watches.bytes_of(number);
-        self.watches.close(number);
-        let Some(connection) = self.connections.get_mut(number) else { return };
-        if let Some(withheld) = self.log.pass(Topic::Evicted, now_ms) {
-            tracing::warn!(
-                peer = %connection.remote,
-                session = format_args!("0x{:x}", connection.session().unwrap_or(0)),
-                reply_bytes = connection.output.len(),
-                request_bytes = connection.input.len() + connection.queue.read_bytes(),
-                watch_bytes,
-                withheld,
-                "closing a client connection to free memory: {}",
-                reason.text()
-            );
-        }
-        self.limits.release(connection);
-        self.flush_and_close(number, reason, turn);
-    }
-
-    /// Reports changes of the watches, if there were any: the hashes of the paths that got their first data watcher
-    /// (true) or lost their last, and the memory for all of this reactor's watches.
-    pub(crate) fn publish_watches(&mut self, publish: impl FnOnce(&[(u64, bool)], usize)) {
-        let bytes = self.watches.bytes();
-        let journal = self.watches.journal();
-        if std::mem::replace(&mut self.limits.published_watches, bytes) != bytes || !journal.is_empty() {
-            publish(journal, bytes);
-            journal.clear();
-            journal.shrink_to(JOURNAL_KEPT);
-        }
-    }
-
-    /// Pretends that all large replies differ, so that each connection needs its own copy.
-    #[cfg(test)]
-    pub fn make_replies_differ(&mut self) {
-        self.limits.shared_replies.always_collides = true;
-    }
-
-    /// Pretends that other connections have buffered `bytes` of input. Returns the total of all connections.
-    #[cfg(test)]
-    pub fn keep_for_others(&mut self, bytes: usize) -> usize {
-        self.limits.read_ahead.bytes += bytes;
-        self.limits.input += bytes;
-        self.limits.input
-    }
-
-    /// Pretends that `clients` other connections have `bytes` of unread events in total.
-    #[cfg(test)]
-    pub fn leave_unread(&mut self, bytes: usize, clients: usize) {
-        self.limits.events.bytes += bytes;
-        self.limits.events.clients += clients;
-    }
-
-    /// The bytes of unread events, and the number of connections that have any.
-    #[cfg(test)]
-    pub fn unread(&self) -> (usize, usize) {
-        (self.limits.events.bytes, self.limits.events.clients)
     }
 }

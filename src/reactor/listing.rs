@@ -1,7 +1,8 @@
 //! Caches the encoded child lists of znodes with many children, for getChildren. An entry is used only while the
 //! znode's czxid, pzxid, cversion and child count match. Any change of the children alters one of these, so a stale
-//! entry is never served.
+//! entry is never served. All reactors of a server share one cache.
 
+use super::common::Lock;
 use crate::state::tree::{Node, NodeId, Tree};
 use crate::wire::jute::{put_bytes, put_length};
 use hashbrown::HashMap;
@@ -14,6 +15,8 @@ const BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct State {
+    /// A reactor may still add a list of a tree that another reactor has left behind (see `Mode::era`).
+    era: (u64, u64),
     czxid: i64,
     pzxid: i64,
     cversion: i32,
@@ -21,28 +24,73 @@ struct State {
 }
 
 impl State {
-    fn of(node: &Node) -> Self {
+    fn of(node: &Node, era: (u64, u64)) -> Self {
         let stat = &node.stat;
-        State { czxid: stat.czxid, pzxid: stat.pzxid, cversion: stat.cversion, children: node.children().len() }
+        State { era, czxid: stat.czxid, pzxid: stat.pzxid, cversion: stat.cversion, children: node.children().len() }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Lists {
+    /// The names with their lengths, without the count in front.
+    by_node: HashMap<NodeId, (State, Arc<[u8]>)>,
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ListingCache(Lock<Lists>);
+
+impl ListingCache {
+    /// Returns the bytes that it held.
+    pub fn clear(&self) -> usize {
+        self.0.with(std::mem::take).bytes
+    }
+
+    fn insert(&self, id: NodeId, state: State, names: &[u8]) {
+        let names = (names.len() <= BYTES_MAX).then(|| Arc::<[u8]>::from(names));
+
+        self.0.with(|lists| {
+            if let Some((_, old)) = lists.by_node.remove(&id) {
+                lists.bytes -= old.len();
+            }
+            let Some(names) = names else { return };
+
+            if lists.bytes + names.len() > BYTES_MAX {
+                *lists = Lists::default();
+            }
+            lists.bytes += names.len();
+            lists.by_node.insert(id, (state, names));
+        });
     }
 }
 
 /// Encoded lists of children.
 #[derive(Debug, Default)]
 pub struct Listings {
-    /// The names with their lengths, without the count in front.
-    lists: HashMap<NodeId, (State, Arc<[u8]>)>,
-    bytes: usize,
+    /// Outside a server, it is allocated with the first list.
+    cache: Option<Arc<ListingCache>>,
+    era: (u64, u64),
     /// The number of cache hits.
     pub found: u64,
 }
 
 impl Listings {
+    pub(super) fn within(cache: Arc<ListingCache>) -> Self {
+        Listings { cache: Some(cache), ..Listings::default() }
+    }
+
+    pub(super) fn begin_era(&mut self, era: (u64, u64)) {
+        self.era = era;
+        if let Some(cache) = &self.cache {
+            cache.clear();
+        }
+    }
+
     /// Appends the list of a node's children.
     pub fn put(&mut self, tree: &Tree, id: NodeId, node: &Node, out: &mut Vec<u8>) {
         if let Some(names) = self.cached(id, node) {
             put_length(out, node.children().len());
-            out.extend_from_slice(names);
+            out.extend_from_slice(&names);
             self.found += 1;
             return;
         }
@@ -50,32 +98,18 @@ impl Listings {
         let start = out.len() + size_of::<i32>();
         put_children(tree, node, out);
         if node.children().len() >= CHILDREN_MIN {
-            self.insert(id, node, &out[start..]);
+            self.cache.get_or_insert_default().insert(id, State::of(node, self.era), &out[start..]);
         }
     }
 
     /// The encoded names of a node's children, if they are cached. Counts no hit.
-    pub(super) fn cached(&self, id: NodeId, node: &Node) -> Option<&Arc<[u8]>> {
-        if node.children().len() < CHILDREN_MIN {
-            return None;
-        }
-        self.lists.get(&id).filter(|(state, _)| *state == State::of(node)).map(|(_, names)| names)
-    }
+    pub(super) fn cached(&self, id: NodeId, node: &Node) -> Option<Arc<[u8]>> {
+        let cache = self.cache.as_ref().filter(|_| node.children().len() >= CHILDREN_MIN)?;
 
-    fn insert(&mut self, id: NodeId, node: &Node, names: &[u8]) {
-        if let Some((_, old)) = self.lists.remove(&id) {
-            self.bytes -= old.len();
-        }
-        if names.len() > BYTES_MAX {
-            return;
-        }
-
-        if self.bytes + names.len() > BYTES_MAX {
-            self.lists = HashMap::new();
-            self.bytes = 0;
-        }
-        self.bytes += names.len();
-        self.lists.insert(id, (State::of(node), names.into()));
+        cache.0.with(|lists| {
+            let (state, names) = lists.by_node.get(&id)?;
+            (*state == State::of(node, self.era)).then(|| names.clone())
+        })
     }
 }
 
@@ -143,6 +177,15 @@ mod tests {
             let id = tree.find(path).unwrap();
             listings.put(&tree, id, tree.node(id), &mut Vec::new());
         }
-        assert_eq!((listings.found, listings.lists.len()), (1, 1));
+        let cache = listings.cache.clone().unwrap();
+        assert_eq!((listings.found, cache.0.with(|lists| lists.by_node.len())), (1, 1));
+
+        let id = tree.find("/short").unwrap();
+        let mut other = Listings::within(cache);
+        assert!(other.cached(id, tree.node(id)).is_some(), "reactors share their lists");
+
+        other.begin_era((1, 0));
+        listings.put(&tree, id, tree.node(id), &mut Vec::new());
+        assert!(other.cached(id, tree.node(id)).is_none(), "unless they may read different trees");
     }
 }

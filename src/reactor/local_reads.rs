@@ -179,10 +179,21 @@ impl Reactor {
         if self.connections.active(number).is_none() {
             return;
         }
-        for action in actions {
+
+        let mut actions = actions.into_iter().peekable();
+        while let Some(action) = actions.next() {
             self.work.add(WATCH_WORK);
             match action {
-                WatchAction::Add(path, kind) => self.watches.add(number, &path, kind),
+                WatchAction::Add(path, kind) => {
+                    let more = std::iter::from_fn(|| {
+                        actions.next_if_map(|action| match action {
+                            WatchAction::Add(path, kind) => Ok((path, kind)),
+                            other => Err(other),
+                        })
+                    });
+                    let more = more.inspect(|_| self.work.add(WATCH_WORK));
+                    self.watches.add_all(number, std::iter::once((path, kind)).chain(more));
+                }
                 WatchAction::Find { path, kind, remove, xid } => {
                     let found = match remove {
                         true => self.watches.remove(number, &path, kind),

@@ -82,7 +82,7 @@ impl Delivery {
         self.put_read(ReadLimits::whole(self.reply_max(0)), tree, policy, number, since_ms, request)
     }
 
-    /// Like [`Delivery::read_ahead`], with `undelivered` bytes of replies already in the reactor's mailbox. A write
+    /// Like [`Delivery::read_ahead`], with `undelivered` bytes of replies that no reactor has taken yet. A write
     /// carries only reads with small replies, but another client may have enlarged the znode since. The read cannot
     /// wait, so a large reply closes its connection if too many bytes are undelivered (BOUNDED).
     pub(crate) fn read_ahead_behind(

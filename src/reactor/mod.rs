@@ -1,6 +1,6 @@
 //! The reactor serves client connections. Its inputs are bytes from clients and deliveries from the member core. Its
 //! outputs are bytes for clients, submissions to the core and connections to close. It owns the connections, their
-//! request queues and their watches, but no socket, clock or lock, so the server and the simulator run the same code.
+//! request queues and their watches, but no socket, clock or thread, so the server and the simulator run the same code.
 //! The server's driver is `server::clients::reactor_thread`.
 //!
 //! A request passes through `input` (framing, backpressure) and `requests` (dispatch). A read ends in `local_reads`. A
@@ -8,7 +8,7 @@
 //!
 //! Each event-loop iteration holds the tree's read lock, and processes all deliveries before it executes any read,
 //! including the reads that a delivered reply unblocks. The core delivers under the write lock, so the reactor has then
-//! seen every change up to the tree's zxid (WATCH-1, WATCH-3).
+//! seen every change that it may watch, up to the tree's zxid (WATCH-1, WATCH-3).
 //!
 //! An iteration does a bounded amount of work (see `work`). So a driver runs another one while `needs_step` is true,
 //! and one for each connection for which `can_resume` is.
@@ -23,6 +23,7 @@ mod catch_up;
 mod client_log;
 mod close_reason;
 mod closing;
+mod common;
 mod connection;
 mod deliveries;
 mod events;
@@ -79,13 +80,14 @@ pub use watches::{Number, WatchKind, WatcherType, Watches};
 pub(crate) use by_number::ByNumber;
 pub(crate) use catch_up::CatchUps;
 pub(crate) use close_reason::CloseReason;
+pub(crate) use common::{Common, reactors_in};
 pub(crate) use exclusions::{Bar, Spared};
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, WRITE_WORK_MAX};
 pub(crate) use linearizable::Linearizable;
 pub(crate) use read::MultiReadLimits;
 pub(crate) use reload::LiveSettings;
-pub(crate) use watches::{WATCH_SHARDS, watch_shard};
+pub(crate) use watches::WATCH_SHARDS;
 pub(crate) use work::ITERATION_WORK;
 
 use crate::policy::guard::{Budget, LimitHits, PrefixRates, Rates};
@@ -121,7 +123,7 @@ pub const OUTPUT_SOFT_MAX: usize = 64 << 10;
 /// events. So the limit must exceed the size of the events that are sent when a session with a million ephemeral znodes
 /// closes.
 pub const EVENTS_MAX: usize = 128 << 20;
-/// The limit on unread watch events for all connections of a reactor. Above it, a connection with a full socket and
+/// The limit on unread watch events for all connections of a server. Above it, a connection with a full socket and
 /// more than an equal share is closed. Above twice the limit, the socket need not be full.
 pub const EVENTS_OF_ALL_MAX: usize = 4 * EVENTS_MAX;
 
@@ -188,6 +190,11 @@ fn op_of(frame: &[u8]) -> Option<OpCode> {
 #[derive(Debug)]
 pub struct Reactor {
     id: u16,
+    common: Arc<Common>,
+    /// Its position among the reactors of `common`. In a server, that is `id`.
+    index: u16,
+    /// One bit for each other reactor that the driver has to wake.
+    wakes: u64,
     settings: Arc<Settings>,
     mode: Mode,
     connections: Connections,
@@ -237,14 +244,22 @@ pub struct Reactor {
 impl Reactor {
     /// A reactor without connections.
     pub fn new(id: u16, settings: Arc<Settings>) -> Self {
+        Reactor { id, ..Reactor::within(&Common::new(1), 0, settings) }
+    }
+
+    /// One of the reactors of a server.
+    pub(crate) fn within(common: &Arc<Common>, id: u16, settings: Arc<Settings>) -> Self {
         let mut reactor = Reactor {
             id,
+            common: common.clone(),
+            index: id,
+            wakes: 0,
             mode: Mode::default(),
             connections: Connections::default(),
-            watches: Watches::default(),
+            watches: Watches::within(common.watches.clone(), id),
             fan_out: FanOut::default(),
-            listings: Listings::default(),
-            limits: Limits::new(1, usize::MAX),
+            listings: Listings::within(common.listings.clone()),
+            limits: Limits::new(&common.totals, id, usize::MAX),
             pacer: pacing::Pacer::default(),
             exclusions: Default::default(),
             work: WorkMeter::default(),
@@ -258,7 +273,7 @@ impl Reactor {
             catch_ups: CatchUps::default(),
             talkers: TopTalkers::new(settings.talkers),
             orphaned_writes: OrphanedWrites::default(),
-            log: ClientLog::default(),
+            log: common.log.clone(),
             set_watches_max: 0,
             answers_oversize: false,
             multi_read: MultiReadLimits::DEFAULT,
@@ -270,8 +285,13 @@ impl Reactor {
             reads_trace_mask: true,
             settings,
         };
-        reactor.share_limits(1, None);
+        reactor.limit_memory(None);
         reactor
+    }
+
+    /// The other reactors for which the last iterations have left work.
+    pub(crate) fn take_wakes(&mut self) -> impl Iterator<Item = u16> + use<> {
+        reactors_in(std::mem::take(&mut self.wakes))
     }
 
     /// Registers a new connection to the plaintext port.

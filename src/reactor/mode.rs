@@ -48,6 +48,11 @@ impl Mode {
         std::mem::replace(&mut self.pause_changes, changes) != changes
     }
 
+    /// Changes whenever the tree may have been replaced. Reactors that are in the same era read the same tree.
+    pub(super) fn era(&self) -> (u64, u64) {
+        (self.generation, self.pause_changes)
+    }
+
     pub(super) fn next_generation(&mut self) {
         self.generation += 1;
     }

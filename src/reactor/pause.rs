@@ -3,7 +3,7 @@
 //! notices when a client disconnects.
 
 use super::connection::{Connection, State};
-use super::{Listings, Reactor, Turn};
+use super::{Reactor, Turn};
 
 impl Reactor {
     /// Applies any pause or resumption since the last call. `changes` is how often the reactors have been paused or
@@ -18,7 +18,7 @@ impl Reactor {
 
     fn pause_changed(&mut self, turn: &mut Turn) {
         // The tree may have been reloaded, with different node ids.
-        self.listings = Listings::default();
+        self.listings.begin_era(self.mode.era());
         let is_paused = self.mode.is_paused();
         for (number, connection) in self.connections.iter_mut() {
             if connection.is_disconnected {

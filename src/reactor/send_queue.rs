@@ -39,6 +39,8 @@ pub(super) struct SendQueue {
     bytes: usize,
     /// The part of `bytes` that was added in this iteration.
     added: usize,
+    /// What the total of all reactors has of `bytes`.
+    counted: usize,
 }
 
 impl SendQueue {
@@ -80,11 +82,16 @@ impl Reactor {
     /// Moves one iteration's share of the send queue to `turn.flush`.
     pub(super) fn flush_events(&mut self, turn: &mut Turn) {
         let queue = &mut self.send_queue;
+        if queue.is_empty() {
+            return;
+        }
+
         let added = std::mem::take(&mut queue.added);
         // Writers on other reactors and servers do not wait for this queue. So once it is long, each iteration sends at
         // least as many bytes as it has added. Otherwise clients would be disconnected for unread events that the
         // server never tried to send.
-        let is_long = queue.bytes - added > self.limits.pool(Resource::Output).max;
+        let of_others = self.limits.queued_events.get().saturating_sub(queue.counted);
+        let is_long = of_others + queue.bytes - added > self.limits.pool(Resource::Output).max;
         let (mut due, mut work) = (if is_long { added } else { 0 }, 0);
         while (work < ITERATION_WORK || due > 0)
             && let Some(entry) = queue.entries.pop_front()
@@ -101,6 +108,8 @@ impl Reactor {
             }
             turn.flush.push(number);
         }
+
+        self.limits.queued_events.replace(std::mem::replace(&mut queue.counted, queue.bytes), queue.bytes);
         self.work.add_to_total(work);
     }
 }

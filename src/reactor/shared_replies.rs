@@ -2,6 +2,7 @@
 //! the same znode, and a copy for each slow reader would fill the pool for replies. Bodies are compared byte by byte, so
 //! this module must not depend on operations or ACLs.
 
+use super::common::Lock;
 use super::pool::Pool;
 use hashbrown::HashMap;
 use std::cell::Cell;
@@ -13,7 +14,12 @@ const SAMPLE_BYTES: usize = 256;
 
 /// A connection's reference to a shared body.
 #[derive(Debug)]
-pub(super) struct Share(u64);
+pub(super) enum Share {
+    /// The key of its entry.
+    Entry(u64),
+    /// The length of a body that counts by itself, because another reactor has filled the vacancy first.
+    Copy(usize),
+}
 
 #[derive(Debug)]
 struct Entry {
@@ -53,10 +59,10 @@ pub(super) struct Splice<'a> {
     pub omitted: Cell<Option<(usize, Body)>>,
 }
 
-/// The shared bodies of a reactor. Each counts once against the pool.
-#[derive(Debug, Default)]
+/// The shared bodies of a server. Each counts once against the pool.
+#[derive(Debug, Clone, Default)]
 pub(super) struct SharedReplies {
-    entries: HashMap<u64, Entry>,
+    entries: Arc<Lock<HashMap<u64, Entry>>>,
     #[cfg(test)]
     pub always_collides: bool,
 }
@@ -72,11 +78,9 @@ impl SharedReplies {
         let sample = (version, body.len(), body.first_chunk::<SAMPLE_BYTES>(), body.last_chunk::<SAMPLE_BYTES>());
         let key = BuildHasherDefault::<DefaultHasher>::new().hash_one(sample);
 
-        match self.entries.get(&key) {
+        match self.entries.with(|entries| entries.get(&key).map(|entry| entry.body.clone())) {
             None => Found::Vacant(Vacancy(key)),
-            Some(entry) if std::ptr::eq(&*entry.body, body) || *entry.body == *body => {
-                Found::Held(Body { key, bytes: Arc::clone(&entry.body) })
-            }
+            Some(bytes) if std::ptr::eq(&*bytes, body) || *bytes == *body => Found::Held(Body { key, bytes }),
             Some(_) => Found::Collision,
         }
     }
@@ -91,23 +95,33 @@ impl SharedReplies {
     }
 
     /// Counts a reference to the body of the latest search.
-    pub(super) fn acquire(&mut self, body: &Body, pool: &mut Pool) -> Share {
-        let entry = self.entries.entry(body.key).or_insert_with(|| Entry { body: Arc::clone(&body.bytes), shares: 0 });
-        assert!(Arc::ptr_eq(&entry.body, &body.bytes), "BOUNDED: two copies of a reply would count as one");
-        if entry.shares == 0 {
-            pool.set(&mut 0, body.bytes.len());
-        }
+    pub(super) fn acquire(&self, body: &Body, pool: &mut Pool) -> Share {
+        self.entries.with(|entries| {
+            let entry = entries.entry(body.key).or_insert_with(|| Entry { body: Arc::clone(&body.bytes), shares: 0 });
+            let is_copy = !Arc::ptr_eq(&entry.body, &body.bytes);
+            if is_copy || entry.shares == 0 {
+                pool.set(&mut 0, body.bytes.len());
+            }
+            if is_copy {
+                return Share::Copy(body.bytes.len());
+            }
 
-        entry.shares += 1;
-        Share(body.key)
+            entry.shares += 1;
+            Share::Entry(body.key)
+        })
     }
 
-    pub(super) fn release(&mut self, Share(key): Share, pool: &mut Pool) {
-        let entry = self.entries.get_mut(&key).expect("an entry lives as long as its shares");
-        entry.shares -= 1;
-        if entry.shares == 0 {
-            pool.set(&mut entry.body.len(), 0);
-            self.entries.remove(&key);
+    pub(super) fn release(&self, share: Share, pool: &mut Pool) {
+        match share {
+            Share::Copy(mut bytes) => pool.set(&mut bytes, 0),
+            Share::Entry(key) => self.entries.with(|entries| {
+                let entry = entries.get_mut(&key).expect("an entry lives as long as its shares");
+                entry.shares -= 1;
+                if entry.shares == 0 {
+                    pool.set(&mut entry.body.len(), 0);
+                    entries.remove(&key);
+                }
+            }),
         }
     }
 }
@@ -118,8 +132,8 @@ mod tests {
 
     #[test]
     fn only_equal_bodies_are_shared_and_they_count_once() {
-        let mut pool = Pool::new(10_000, 0, 1);
-        let mut replies = SharedReplies::default();
+        let mut pool = Pool::new(&Arc::default(), 0, 10_000, 0, 1);
+        let replies = SharedReplies::default();
         let mut body = [7; 1_000];
         let shares = [(); 2].map(|()| replies.acquire(&replies.find_or_copy(&body).unwrap(), &mut pool));
 
@@ -128,9 +142,22 @@ mod tests {
         assert!(matches!(replies.find(&body, 1), Found::Vacant(_)));
 
         for share in shares {
-            assert_eq!(pool.used, 1_000);
+            assert_eq!(pool.used(), 1_000);
             replies.release(share, &mut pool);
         }
-        assert_eq!((pool.used, replies.entries.len()), (0, 0));
+        assert_eq!((pool.used(), replies.entries.with(|entries| entries.len())), (0, 0));
+    }
+
+    #[test]
+    fn two_reactors_that_fill_one_vacancy_both_count() {
+        let mut pool = Pool::new(&Arc::default(), 0, 10_000, 0, 1);
+        let replies = SharedReplies::default();
+        let bodies = [(); 2].map(|()| replies.find_or_copy(&[7; 1_000]).unwrap());
+
+        let shares = bodies.map(|body| replies.acquire(&body, &mut pool));
+        assert_eq!(pool.used(), 2_000);
+
+        shares.into_iter().for_each(|share| replies.release(share, &mut pool));
+        assert_eq!(pool.used(), 0);
     }
 }

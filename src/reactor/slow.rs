@@ -1,16 +1,18 @@
 //! The rate-limited log of slow requests. A request is slow if it waited too long, for the disk or behind other
 //! requests, or if it blocked the event loop for too long.
 
+use super::common::Lock;
 use super::{Connection, Number, Reactor, Settings};
 use crate::policy::throttle::LogLimiter;
 use crate::wire::proto::OpCode;
 use compact_str::CompactString;
+use std::sync::Arc;
 
-/// The shortest time between two messages of a reactor.
+/// The shortest time between two messages.
 const INTERVAL_MS: i64 = 200;
 
 /// The read with the largest reply in the current iteration.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Heaviest {
     number: Number,
     op: OpCode,
@@ -19,15 +21,15 @@ struct Heaviest {
     bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct SlowRequests {
-    limiter: LogLimiter,
+    limiter: Arc<Lock<LogLimiter>>,
     heaviest: Option<Heaviest>,
 }
 
 impl Default for SlowRequests {
     fn default() -> Self {
-        SlowRequests { limiter: LogLimiter::new(INTERVAL_MS), heaviest: None }
+        SlowRequests { limiter: Arc::new(Lock::new(LogLimiter::new(INTERVAL_MS))), heaviest: None }
     }
 }
 
@@ -66,7 +68,7 @@ impl SlowRequests {
 
     #[allow(clippy::too_many_arguments)]
     fn log(&mut self, of: &Connection, op: OpCode, xid: i32, path: &str, ms: i64, now_ms: i64, what: &str) {
-        if let Some(withheld) = self.limiter.pass(now_ms) {
+        if let Some(withheld) = self.limiter.with(|limiter| limiter.pass(now_ms)) {
             let session = format!("0x{:x}", of.session().unwrap_or(0));
             tracing::warn!(session, peer = %of.remote, user = of.principal.name(), %op, path, xid, ms, withheld, "{what}");
         }

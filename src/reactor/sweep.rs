@@ -66,8 +66,8 @@ impl Reactor {
     }
 
     /// Checks all connections. It may answer pings, so it follows [`Reactor::run`], which has applied any pause or close
-    /// (F1). `other_watches` is the memory for the watches of the other reactors.
-    pub(crate) fn enforce_limits(&mut self, other_watches: usize, now_ms: i64, turn: &mut Turn) {
+    /// (F1).
+    pub(crate) fn enforce_limits(&mut self, now_ms: i64, turn: &mut Turn) {
         self.enforce_exclusions(now_ms, turn);
 
         // After a pause of the process, the sockets may not have been read yet.
@@ -142,8 +142,7 @@ impl Reactor {
         }
         stalled.into_iter().for_each(|(number, reason)| self.evict(number, reason, now_ms, turn));
 
-        self.limits.extend_pools(queued_input);
-        self.limits.other_watches = other_watches;
+        self.limits.extend_pools(queued_input, self.sweep_interval_ms(), now_ms);
         self.limit_watches(self.watches.bytes(), now_ms, turn);
     }
 }

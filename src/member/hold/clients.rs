@@ -64,8 +64,8 @@ pub(in crate::member) struct Request {
 struct Results {
     zxid: Zxid,
     session: SessionId,
-    /// One for each reactor.
-    deliveries: Vec<Delivery>,
+    /// Each with its reactor.
+    deliveries: Vec<(u16, Delivery)>,
     /// The requests that it answers, in case it is truncated.
     requests: Vec<Request>,
 }
@@ -143,6 +143,8 @@ impl HeldClients {
         let bytes = |item: &Item| ITEM_BYTES + if let Item::Change(change) = item { change.path.len() } else { 0 };
         let bytes = |delivery: &Delivery| delivery.bytes.len() + delivery.items.iter().map(bytes).sum::<usize>();
         self.result_bytes += ITEM_BYTES + deliveries.iter().map(bytes).sum::<usize>();
+
+        let deliveries = (0..).zip(deliveries).filter(|(_, delivery)| !delivery.items.is_empty()).collect();
         self.results.push(Results { zxid: applied.zxid, session: applied.session, deliveries, requests });
         self.result_bytes <= DELIVERY_BYTES_MAX
     }
@@ -157,7 +159,7 @@ impl HeldClients {
         while let Some(results) = self.results.pop_if(|results| results.zxid > zxid) {
             let waiting = self.requests.entry(results.session).or_default();
             results.requests.into_iter().rev().for_each(|request| waiting.push_front(request));
-            for (reactor, delivery) in (0..).zip(results.deliveries) {
+            for (reactor, delivery) in results.deliveries {
                 closed.extend(delivery.items.into_iter().filter_map(|item| match item {
                     Item::Close { number } => Some(ConnectionKey { reactor, number }),
                     _ => None,
@@ -196,9 +198,8 @@ impl HeldClients {
         waiting.sort_unstable_by_key(|(_, requester)| requester.order);
         resubmitted.extend(waiting.into_iter().map(|(session, requester)| requester.into_submission(session)));
 
-        let deliveries = self.results.into_iter().flat_map(|results| (0..).zip(results.deliveries));
         Release {
-            deliveries: deliveries.filter(|(_, delivery)| !delivery.items.is_empty()).collect(),
+            deliveries: self.results.into_iter().flat_map(|results| results.deliveries).collect(),
             closed,
             resumed,
             resubmitted,

@@ -48,7 +48,7 @@ fn a_session_whose_requests_wait_for_the_server_does_not_expire() {
             world.advance(1_000);
             match is_read {
                 true => world.send(a, -2, OpCode::PING, &Raw(Vec::new())),
-                false => world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default()),
+                false => world.reactors[0].enforce_limits(world.now_ms, &mut Turn::default()),
             }
         }
         world.settle();

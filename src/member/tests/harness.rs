@@ -132,16 +132,17 @@ impl Setup {
         };
         let member = Member::new(self.member, recovered, 0, Stall::default().now(0, WALL_MS));
         let settings = Arc::new(self.reactor);
+        let common = Common::new(REACTORS as u16);
         let mut world = World {
             status: member.status(),
             member,
             shared: Shared {
                 tree: self.tree.into(),
                 mailboxes: Default::default(),
-                watching: Default::default(),
+                common: common.clone(),
                 pause_changes: Cell::new(0),
             },
-            reactors: (0..REACTORS as u16).map(|id| Reactor::new(id, settings.clone())).collect(),
+            reactors: (0..REACTORS as u16).map(|id| Reactor::within(&common, id, settings.clone())).collect(),
             now_ms: 0,
             stall: Stall::default(),
             outputs: Vec::new(),
@@ -163,7 +164,7 @@ impl Setup {
 pub struct Shared {
     pub tree: RefCell<Tree>,
     mailboxes: [RefCell<Vec<Delivery>>; REACTORS],
-    watching: [Cell<bool>; REACTORS],
+    common: Arc<Common>,
     pause_changes: Cell<u64>,
 }
 
@@ -196,12 +197,8 @@ impl SharedTree for Shared {
         self.mailboxes[usize::from(reactor)].borrow().iter().map(|delivery| delivery.bytes.len()).sum()
     }
 
-    fn is_watching(&self, reactor: u16) -> bool {
-        self.watching[usize::from(reactor)].get()
-    }
-
-    fn set_watching(&self, reactor: u16) {
-        self.watching[usize::from(reactor)].set(true);
+    fn common(&self) -> &Common {
+        &self.common
     }
 
     fn pause_reactors(&self, is_paused: bool) {
@@ -375,7 +372,6 @@ impl World {
         let (reactor, deliveries) = (&mut self.reactors[id], self.shared.take_deliveries(id));
         reactor.set_pause_changes(self.shared.pause_changes.get(), turn);
         reactor.run(&self.shared.tree.borrow(), deliveries, input, self.member.outstanding(), self.now_ms, turn);
-        self.shared.watching[id].set(!reactor.watches().is_empty());
         self.closed.extend(turn.close.drain(..).map(|number| (id, number)));
         self.audited.append(&mut turn.audited);
     }

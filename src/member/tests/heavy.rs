@@ -90,7 +90,7 @@ impl World {
         let mut turn = Turn::default();
         let numbers: Vec<_> = self.reactors[0].connections().map(|(number, _)| number).collect();
         numbers.into_iter().for_each(|number| _ = self.reactors[0].sent(number, 0, || 0));
-        [0, STALL_MS].into_iter().for_each(|now_ms| self.reactors[0].enforce_limits(0, now_ms, &mut turn));
+        [0, STALL_MS].into_iter().for_each(|now_ms| self.reactors[0].enforce_limits(now_ms, &mut turn));
         for number in turn.close {
             self.reactors[0].closed(number);
             self.closed.push((0, number));
@@ -107,7 +107,7 @@ fn bounded_unread_replies_of_a_crowd_fit_the_pool_and_the_crowd_pays() {
     for requests in [read.repeat(8), [&write[..], &read.repeat(31), &write].concat(), multi_read.repeat(2)] {
         let (mut world, a) = with_a_node_of(1_000_000);
         // The pool has 4 MB, and is extended by as much.
-        world.reactors[0].share_limits(4, SMALL_MEMORY);
+        world.reactors[0].limit_memory(Some(POOL_BYTES as u64));
         world.reactors[0].make_replies_differ();
         let stalled = crowd(&mut world, 60);
         for round in 0..2 {
@@ -195,7 +195,7 @@ fn bounded_reads_that_queue_behind_writes_are_counted() {
 #[test]
 fn bounded_events_for_a_crowd_that_does_not_read_close_the_crowd() {
     let (mut world, a) = with_a_node_of(0);
-    world.reactors[0].share_limits(2, Some(8 * POOL_BYTES as u64));
+    world.reactors[0].limit_memory(SMALL_MEMORY);
     let (path, good, stalled) = (format!("/{}", "x".repeat(10_000)), world.connect(0), crowd(&mut world, 200));
     world.create(a, 3, &path, 0);
     for client in stalled.iter().chain([&good]) {
@@ -283,7 +283,7 @@ fn a_blocked_connection_stays_heavy() {
     let b = world.connect(0);
     world.offer(b, &read_of(OpCode::GET_DATA, "/a").repeat(10));
     for now_ms in [1_000, 2_000, 3_000] {
-        world.reactors[0].enforce_limits(0, now_ms, &mut Turn::default());
+        world.reactors[0].enforce_limits(now_ms, &mut Turn::default());
         assert_eq!([a, b].map(|client| world.reactors[0].is_heavy(client.number, || now_ms + 1_000)), [false, true]);
     }
 }

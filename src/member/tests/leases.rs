@@ -359,7 +359,7 @@ fn a_client_whose_proofs_all_come_too_late_keeps_its_session_and_is_sent_elsewhe
             world.peer_extends(world.leader_link(), vec![confirmation]);
             world.wake();
             world.raw(client);
-            world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
+            world.reactors[0].enforce_limits(world.now_ms, &mut Turn::default());
         }
         assert_eq!(world.is_closed(client), !is_served);
 

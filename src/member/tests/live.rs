@@ -77,7 +77,7 @@ fn fate_of_backlog(reads: usize, pings: bool) -> (i64, Option<CloseReason>) {
         world.advance(250);
         world.take(client);
         world.reactors[0].resume_paced(world.now_ms, &mut Turn::default());
-        world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
+        world.reactors[0].enforce_limits(world.now_ms, &mut Turn::default());
         world.settle();
     }
     (world.now_ms, world.reason_of(client))
@@ -114,7 +114,7 @@ fn each_ping_behind_a_long_backlog_is_answered_once() {
             socket.drain(..world.offer(client, &socket));
             world.pace(250);
             replies.extend(world.take(client));
-            world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
+            world.reactors[0].enforce_limits(world.now_ms, &mut Turn::default());
         }
         assert_eq!(replies.iter().filter(|reply| reply.xid == -2).count(), 1);
     }
@@ -136,7 +136,7 @@ fn a_pause_of_the_server_does_not_make_a_backlog_silent() {
     world.flood(client);
 
     for now_ms in [250, 500, 750, 2 * TIMEOUT] {
-        world.reactors[0].enforce_limits(0, now_ms, &mut Turn::default());
+        world.reactors[0].enforce_limits(now_ms, &mut Turn::default());
     }
     assert_eq!(world.reason_of(client), None);
 }
@@ -206,7 +206,7 @@ fn a_block_closes_and_refuses_only_its_identity() {
     let pattern = ClientPattern::parse("digest:eve").unwrap();
 
     world.reactors[0].exclusions.block(pattern.clone(), Default::default());
-    world.reactors[0].enforce_limits(0, 0, &mut Turn::default());
+    world.reactors[0].enforce_limits(0, &mut Turn::default());
     assert_eq!([bob, eve].map(|client| world.reason_of(client)), [None, Some(CloseReason::Blocked)]);
     assert_eq!(["bob:x", "eve:x"].map(|login| log_in(&mut world, login).1), [OK, ErrorCode::AUTH_FAILED]);
 
@@ -231,7 +231,7 @@ fn a_blocked_session_cannot_resume_until_the_unblock_unless_it_is_spared() {
 
     let reactor = &mut world.reactors[0];
     reactor.exclusions.block(pattern.clone(), std::sync::Arc::new([spared].into()));
-    reactor.enforce_limits(0, 0, &mut Turn::default());
+    reactor.enforce_limits(0, &mut Turn::default());
     assert!(reactor.blocked_session(clients[1].number, 0).is_none());
     let note = reactor.blocked_session(clients[0].number, 0).unwrap();
     reactor.exclusions.block_session(note);

@@ -29,6 +29,7 @@ mod live;
 mod local_sessions;
 mod ordering;
 mod oversize;
+mod reactors;
 mod rival_leaders;
 mod sequences;
 mod sessions;
@@ -42,7 +43,7 @@ use super::*;
 use crate::consensus::zab::{LinkId, Packet, ServerId, Times, kind};
 use crate::disk::{EpochFile, Epochs};
 use crate::reactor::{
-    CloseReason, Delivery, Item, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Submission, Turn, Wanted,
+    CloseReason, Common, Delivery, Item, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Submission, Turn, Wanted,
 };
 use crate::telemetry::metrics::{self, Provider, Readings};
 use crate::wire::jute::{Decode, Encode, Reader};

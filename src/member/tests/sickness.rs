@@ -321,7 +321,7 @@ fn a_lagging_member_answers_pings_early_only_while_no_other_member_serves() {
 
         let ping = |world: &mut World| {
             world.send(client, -2, OpCode::PING, &Raw(Vec::new()));
-            world.reactors[0].enforce_limits(0, world.now_ms, &mut Turn::default());
+            world.reactors[0].enforce_limits(world.now_ms, &mut Turn::default());
             !world.replies(client).is_empty()
         };
         let answers = [(); 9].map(|()| {

@@ -16,7 +16,7 @@ fn wait(world: &mut World, ms: i64) {
     for _ in 0..ms / SWEEP_MS {
         world.advance(SWEEP_MS);
         let mut turn = Turn::default();
-        world.reactors[0].enforce_limits(0, world.now_ms, &mut turn);
+        world.reactors[0].enforce_limits(world.now_ms, &mut turn);
         world.react(0, None, &mut turn);
         world.submit(0, turn.submissions);
     }
@@ -46,7 +46,7 @@ fn with_readers(configure: impl FnOnce(&mut Reactor)) -> (World, Vec<Client>) {
 }
 
 fn with_little_memory(reactor: &mut Reactor) {
-    reactor.share_limits(1, SMALL_MEMORY);
+    reactor.limit_memory(SMALL_MEMORY);
     reactor.make_replies_differ();
 }
 

@@ -35,20 +35,23 @@ impl Read<'_, '_> {
     ) -> Result<(), Failure> {
         let node = self.tree.node(id);
         let at = out.len() + PREFIX_BYTES;
-        let omit_cached = |listings: &Listings| match listings.cached(id, node) {
-            Some(names) => self.omit(at, names, node.stat.pzxid, || Arc::clone(names)),
-            None => Ok(false),
-        };
+        let omit = |names: &Arc<[u8]>| self.omit(at, names, node.stat.pzxid, || Arc::clone(names));
 
-        if omit_cached(listings)? {
+        if let Some(names) = listings.cached(id, node) {
+            let copied = if omit(&names)? { &[] } else { &names[..] };
+            self.part_fits(copied.len())?;
+
             listings.found += 1;
             put_length(out, node.children().len());
+            out.extend_from_slice(copied);
             return Ok(());
         }
 
         // The first reader of this version fills the cache.
         self.put_children(id, listings, out)?;
-        if omit_cached(listings)? {
+        if let Some(names) = listings.cached(id, node)
+            && omit(&names)?
+        {
             out.truncate(at);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The watched paths of a reactor. Each is stored once, and connections refer to it by its id. The index is split into
+//! The watched paths of a server. Each is stored once, and connections refer to it by its id. The index is split into
 //! shards, so that no insertion or removal rehashes all of it. Must not depend on the kinds of watches.
 
 use super::PathId;
@@ -20,7 +20,7 @@ const BLOCK_BYTES: usize = 64;
 ///
 /// The first shard gets twice as many paths as the last. Shards of equal size would all have to grow at the same
 /// moment.
-pub(crate) fn watch_shard(hash: u64) -> usize {
+fn watch_shard(hash: u64) -> usize {
     const ONE: u64 = 1 << 16;
     let x = (hash >> 32) % ONE;
     // (x² + 2x) / 3 maps the unit interval onto itself, and its slope at 1 is twice its slope at 0.
@@ -119,6 +119,11 @@ impl Paths {
         self.shards[watch_shard(hash)].find(spread(hash as u32), is_match).map(|entry| entry.id)
     }
 
+    pub(super) fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Watched> {
+        let entries = self.shards[watch_shard(hash)].iter_hash(spread(hash as u32));
+        entries.map(|entry| &self.by_id[entry.id]).filter(move |watched| watched.hash == hash)
+    }
+
     /// Adds a new path, without watchers.
     pub(super) fn insert(&mut self, path: &str, hash: u64) -> PathId {
         let id = self.by_id.insert(Watched { hash, path: path.into(), watchers: Watchers::NONE });
@@ -140,10 +145,6 @@ impl Paths {
 
     pub(super) fn in_shard(&self, shard: usize) -> impl Iterator<Item = &Watched> {
         self.shards[shard].iter().map(|entry| &self.by_id[entry.id])
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Watched> {
-        (0..WATCH_SHARDS).flat_map(|shard| self.in_shard(shard))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The rules of watches, their memory, and a comparison with a plain set of watches.
 
 use super::*;
+use crate::reactor::work::WATCH_WORK;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 
@@ -60,10 +61,10 @@ fn modes_at_one_path_are_independent() {
     assert!(watches.remove(1, "/a", WatcherType::Any));
     assert!(!watches.remove(1, "/a", WatcherType::Any));
     assert!(watches.is_empty());
-    assert_eq!((watches.recursive_count, watches.subscribers, watches.bytes), (0, 0, 0));
+    assert_eq!((watches.counts.recursive, watches.subscribers(), watches.read(|table| table.bytes)), (0, 0, 0));
 }
 
-/// `wchs` counts paths by their hashes, and a client may watch any text.
+/// Changes are routed by the hashes of paths, and a client may watch any text.
 #[test]
 fn invalid_paths_have_different_hashes() {
     let paths = ["", "\0", "\0a", "\0b", ".", "..", "a", "aa", "/", "//"];
@@ -104,7 +105,7 @@ fn closing_a_connection_removes_its_watches() {
     watches.add(2, "/b", WatchKind::Child);
     watches.remove_connection(1);
     assert_eq!(watches.count(), 1);
-    assert_eq!((watches.recursive_count, watches.subscribers), (0, 0));
+    assert_eq!((watches.counts.recursive, watches.subscribers()), (0, 0));
 }
 
 #[test]
@@ -122,7 +123,7 @@ fn bounded_the_watches_of_a_closed_connection_are_removed_in_batches() {
     }
     assert_eq!((watches.count(), watches.data_connections().count()), (1, 1));
     assert_eq!(data(&mut watches, "/7"), [2]);
-    assert!(watches.is_empty() && watches.paths.by_id.is_freed());
+    assert!(watches.is_empty() && watches.read(|table| table.paths.by_id.is_freed()));
 }
 
 #[test]
@@ -182,7 +183,7 @@ fn assert_same(watches: &mut Watches, model: &Model) {
     let mut owned = BTreeSet::new();
     for (number, count) in watches.paths_by_connection() {
         assert_eq!(watches.paths_of(number).count(), count);
-        owned.extend(watches.paths_of(number).map(|path| (number, path)));
+        owned.extend(watches.paths_of(number).map(|path| (number, *PATHS.iter().find(|it| ***it == *path).unwrap())));
     }
     assert_eq!(owned, pairs(ANY));
 
@@ -190,8 +191,7 @@ fn assert_same(watches: &mut Watches, model: &Model) {
     let least = paths.iter().map(|path| PATH_BYTES + path.len()).sum::<usize>() + WATCH_BYTES * model.len();
     assert!((least..=least + paths.len() * watchers::CROWD_BYTES).contains(&watches.bytes()));
 
-    let journaled: isize = watches.journal().iter().map(|(_, added)| if *added { 1 } else { -1 }).sum();
-    assert_eq!(journaled as usize, watches.data_watches().count());
+    assert_eq!(watches.shared.data_paths(), watches.data_watches().count());
 }
 
 #[test]
@@ -202,7 +202,6 @@ fn random_operations_match_a_model() {
         let mut open = Vec::from_iter(0..connections);
         let mut model = Model::new();
         let mut watches = Watches::default();
-        watches.journal();
 
         for step in 0..steps {
             let index = random.random_range(0..open.len());
@@ -258,6 +257,64 @@ fn random_operations_match_a_model() {
 
         open.into_iter().for_each(|number| watches.remove_connection(number));
         assert_same(&mut watches, &Model::new());
-        assert!(watches.paths.by_id.is_freed() && watches.owners.is_freed());
+        assert!(watches.read(|table| table.paths.by_id.is_freed() && table.owners.is_freed()));
     }
+}
+
+#[test]
+fn watch_2_a_change_is_routed_to_exactly_the_reactors_in_which_it_triggers_a_watch() {
+    let kinds = [WatchKind::Data, WatchKind::Child, WatchKind::Persistent, WatchKind::PersistentRecursive];
+    let mut random = rand::rngs::StdRng::seed_from_u64(1);
+    let table = WatchTable::new(64);
+    // Each reactor is compared with one that has a table of its own.
+    let mut pairs = [0, 1, 2, 31, 62, 63].map(|id| [Watches::within(table.clone(), id), Watches::default()]);
+
+    for _ in 0..10_000 {
+        let path = PATHS[random.random_range(0..PATHS.len())];
+        let number = random.random_range(0..3);
+        let pair = &mut pairs[random.random_range(0..6)];
+
+        match random.random_range(0..9) {
+            kind @ 0..4 => pair.iter_mut().for_each(|watches| watches.add(number, path, kinds[kind])),
+            4..6 => pair.iter_mut().for_each(|watches| watches.remove_connection(number)),
+            kind => {
+                let kind = [ChangeKind::Created, ChangeKind::Deleted, ChangeKind::DataSet][kind - 6];
+                let routed = table.reactors_for(kind, path);
+                for [shared, alone] in &mut pairs {
+                    let fired = triggered(alone, kind, path);
+                    assert_eq!(triggered(shared, kind, path), fired);
+                    assert_eq!(routed & (1 << shared.reactor) != 0, !fired.is_empty());
+                    assert_eq!(shared.count(), alone.count());
+                }
+            }
+        }
+    }
+}
+
+fn triggered(watches: &mut Watches, kind: ChangeKind, path: &str) -> Vec<Number> {
+    let mut all = data(watches, path);
+    let parent = &path[..path.rfind('/').unwrap().max(1)];
+
+    for (listed, applies) in [(path, kind == ChangeKind::Deleted), (parent, kind != ChangeKind::DataSet)] {
+        if applies {
+            let mut watchers = Vec::new();
+            watches.trigger_child(listed, &mut watchers);
+            all.extend(watchers);
+        }
+    }
+    all
+}
+
+#[test]
+fn bounded_shared_watches_take_the_same_memory_with_any_number_of_reactors() {
+    let bytes = |count: u16| {
+        let table = WatchTable::new(count);
+        let mut reactors = Vec::from_iter((0..count).map(|id| Watches::within(table.clone(), id)));
+        for client in 0..64 {
+            let paths = (0..100).map(|n| (format!("/{n}"), WatchKind::Data));
+            reactors[usize::from(client % count)].add_all(client.into(), paths);
+        }
+        (reactors[0].bytes(), table.data_paths())
+    };
+    assert_eq!(bytes(64), bytes(1));
 }

@@ -1,9 +1,11 @@
 //! The connections that watch one path, by kind of watch. Most paths have one watcher, which needs no allocation. Must
 //! not depend on paths.
 
+use super::owners::{ids_of, reactor_of};
 use super::slab::ID_BITS;
 use super::sorted_set::SortedSet;
 use super::{KINDS, Kinds, OwnerId};
+use std::ops::Range;
 
 /// The memory of a [`Crowd`] with its first leaf.
 pub(super) const CROWD_BYTES: usize = 80;
@@ -39,9 +41,27 @@ impl Crowd {
         }
     }
 
-    fn with(&self, kinds: Kinds) -> impl Iterator<Item = OwnerId> {
-        let of_kind = |index: u32| self.watches.iter_from(index << ID_BITS).take(self.counts[index as usize] as usize);
-        indexes(kinds).flat_map(of_kind).map(|watch| watch % (1 << ID_BITS))
+    fn with(&self, kinds: Kinds, Range { start, end }: Range<OwnerId>) -> impl Iterator<Item = OwnerId> {
+        indexes(kinds).filter(|index| self.counts[*index as usize] > 0).flat_map(move |index| {
+            let base = index << ID_BITS;
+            self.watches.iter_from(base + start).map(move |watch| watch - base).take_while(move |owner| *owner < end)
+        })
+    }
+
+    /// Visits only the first watcher of each reactor.
+    fn reactors(&self, kinds: Kinds) -> u64 {
+        let mut reactors = 0;
+        for index in indexes(kinds).filter(|index| self.counts[*index as usize] > 0) {
+            let base = index << ID_BITS;
+            let mut from = base;
+
+            while let Some(watch) = self.watches.first_from(from).filter(|watch| watch >> ID_BITS == index) {
+                let reactor = reactor_of(watch - base);
+                reactors |= 1 << reactor;
+                from = base + ids_of(reactor).end;
+            }
+        }
+        reactors
     }
 }
 
@@ -76,12 +96,20 @@ impl Watchers {
         }
     }
 
-    /// The owners of watches of these kinds. One that has several kinds may be repeated.
-    pub(super) fn with(&self, kinds: Kinds) -> impl Iterator<Item = OwnerId> {
+    /// One bit for each reactor that has a watch of these kinds.
+    pub(super) fn reactors(&self, kinds: Kinds) -> u64 {
+        match self {
+            Watchers::One(owner, own) => u64::from(own & kinds != 0) << reactor_of(*owner),
+            Watchers::Many(crowd) => crowd.reactors(kinds),
+        }
+    }
+
+    /// The owners among `ids` of watches of these kinds. One that has several kinds may be repeated.
+    pub(super) fn with(&self, kinds: Kinds, ids: Range<OwnerId>) -> impl Iterator<Item = OwnerId> {
         let (one, many) = match self {
-            Watchers::One(owner, own) => ((own & kinds != 0).then_some(*owner), None),
-            Watchers::Many(crowd) => (None, Some(crowd)),
+            Watchers::One(owner, own) => ((own & kinds != 0 && ids.contains(owner)).then_some(*owner), None),
+            Watchers::Many(crowd) => (None, Some(crowd.with(kinds, ids))),
         };
-        one.into_iter().chain(many.into_iter().flat_map(move |crowd| crowd.with(kinds)))
+        one.into_iter().chain(many.into_iter().flatten())
     }
 }

@@ -83,6 +83,12 @@ impl Meter {
         let mut latest = locked(&self.latest);
         *latest = latest.measure(&self.dirs, vacant, self.driver.budget.limits().disk > 0);
 
+        // The cache gives way before a write is refused. A shortage ends only 5 % below the budget.
+        let is_near = self.driver.budget.memory().is_some_and(|bytes| latest.memory > Some(bytes - bytes / 20));
+        if is_near && self.driver.common.listings.clear() > 0 {
+            *latest = latest.measure(&self.dirs, vacant, false);
+        }
+
         // The directories may belong to the next server by now.
         if !self.driver.status().is_stopping {
             apply(&self.driver.budget, &self.dirs, *latest);

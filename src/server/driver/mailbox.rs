@@ -27,8 +27,6 @@ pub struct Arrival {
 pub struct Mail {
     /// In the order in which the transactions were applied.
     pub deliveries: Vec<Delivery>,
-    /// Bytes of the replies in `deliveries`.
-    bytes: usize,
     pub arrivals: Vec<Arrival>,
     pub queries: Vec<Query>,
 }
@@ -38,9 +36,11 @@ pub struct Mail {
 pub struct Mailbox {
     mail: Mutex<Mail>,
     wake: Notify,
-    /// Whether the reactor has any watch. It is set under the tree's read lock when the first watch is registered, and
-    /// read under the write lock before changes are delivered. That lock orders the two accesses.
-    watching: AtomicBool,
+    /// Spares a read the lock of `mail`, under which it is written. The tree's lock or the wake-up orders a delivery
+    /// before the step that must see it.
+    has_deliveries: AtomicBool,
+    /// Bytes of the replies in the deliveries. It is written under the lock of `mail`, and only feeds a limit.
+    bytes: AtomicUsize,
     /// The number of this reactor's connections, for balancing new ones.
     pub connections: AtomicUsize,
 }
@@ -53,13 +53,14 @@ impl Mailbox {
     /// Queues the results of committed transactions. The caller holds the tree's write lock.
     pub fn deliver(&self, delivery: Delivery) {
         let mut mail = self.lock();
-        mail.bytes += delivery.bytes.len();
+        self.bytes.store(self.undelivered() + delivery.bytes.len(), Ordering::Relaxed);
+        self.has_deliveries.store(true, Ordering::Relaxed);
         mail.deliveries.push(delivery);
     }
 
     /// Bytes of replies that the reactor has not taken yet.
     pub fn undelivered(&self) -> usize {
-        self.lock().bytes
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// Queues a new connection and wakes the reactor.
@@ -86,8 +87,13 @@ impl Mailbox {
 
     /// Takes the deliveries. The caller holds the tree's read lock.
     pub fn deliveries(&self) -> Vec<Delivery> {
+        if !self.has_deliveries.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
+
         let mut mail = self.lock();
-        mail.bytes = 0;
+        self.has_deliveries.store(false, Ordering::Relaxed);
+        self.bytes.store(0, Ordering::Relaxed);
         std::mem::take(&mut mail.deliveries)
     }
 
@@ -95,17 +101,5 @@ impl Mailbox {
     pub fn take_arrivals_and_queries(&self) -> (Vec<Arrival>, Vec<Query>) {
         let mut mail = self.lock();
         (std::mem::take(&mut mail.arrivals), std::mem::take(&mut mail.queries))
-    }
-
-    /// Whether this reactor has watches, and therefore needs the changes to the tree.
-    pub fn is_watching(&self) -> bool {
-        self.watching.load(Ordering::Relaxed)
-    }
-
-    /// Records whether this reactor has watches. The caller holds the tree's read lock.
-    pub fn set_watching(&self, watching: bool) {
-        if self.is_watching() != watching {
-            self.watching.store(watching, Ordering::Relaxed);
-        }
     }
 }

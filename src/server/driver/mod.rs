@@ -17,7 +17,6 @@ mod mailbox;
 mod step;
 #[cfg(test)]
 pub(super) mod tests;
-mod watch_totals;
 
 pub(super) use feeder::Feeder;
 pub(super) use health::Vitals;
@@ -39,7 +38,7 @@ use crate::disk::procedures::Storage;
 use crate::member::{Input, Job, LockTimes, Member, Mode, Now, Output, SharedTree, Stall, Status};
 use crate::os::clock::Clock;
 use crate::policy::guard::Budget;
-use crate::reactor::{Delivery, Reactor, Submission};
+use crate::reactor::{Common, Delivery, Reactor, Submission};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics::{self, Counter, Readings};
 use crate::wire::proto::Zxid;
@@ -51,14 +50,13 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use tokio::sync::mpsc;
-use watch_totals::WatchTotals;
 
 /// The state that all threads of a server share.
 pub(super) struct Driver {
     pub tree: TreeLock,
     /// One for each reactor.
     pub mailboxes: Vec<Mailbox>,
-    pub watches: WatchTotals,
+    pub common: Arc<Common>,
     pub clock: Clock,
     pub stall: Stall,
     pub audit: Option<Arc<AuditLog>>,
@@ -154,7 +152,7 @@ impl Driver {
         let driver = Driver {
             tree: TreeLock::new(tree, reactors),
             mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
-            watches: WatchTotals::new(reactors),
+            common: Common::new(reactors as u16),
             clock,
             stall: Stall::default(),
             audit,
@@ -365,12 +363,8 @@ impl SharedTree for Driver {
         self.mailboxes[usize::from(reactor)].undelivered()
     }
 
-    fn is_watching(&self, reactor: u16) -> bool {
-        self.mailboxes[usize::from(reactor)].is_watching()
-    }
-
-    fn set_watching(&self, reactor: u16) {
-        self.mailboxes[usize::from(reactor)].set_watching(true);
+    fn common(&self) -> &Common {
+        &self.common
     }
 
     fn pause_reactors(&self, is_paused: bool) {

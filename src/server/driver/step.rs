@@ -4,6 +4,7 @@
 use super::{Driver, State};
 use crate::disk::procedures::LogEntry;
 use crate::member::{Fatal, Input, Job, Output};
+use crate::reactor::reactors_in;
 use crate::server::ServerError;
 use crate::server::peers::Link;
 use std::sync::atomic::Ordering;
@@ -89,9 +90,7 @@ impl Driver {
                 condvar.notify_all();
             }
         }
-        (0..self.mailboxes.len())
-            .filter(|id| effects.reactors & (1 << id) != 0)
-            .for_each(|id| self.mailboxes[id].wake());
+        reactors_in(effects.reactors).for_each(|id| self.mailboxes[usize::from(id)].wake());
         (wants_packets, effects.barrier)
     }
 

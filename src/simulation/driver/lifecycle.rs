@@ -208,13 +208,14 @@ impl World {
         let now = stall.now(self.clock(n) * 1_000, self.wall_clock(n));
         let member = Member::new(self.plan.member_settings(n), recovered, self.random.random(), now);
         let (reactors, settings) = (self.plan.settings.reactors, self.plan.reactor_settings());
+        let shared = Shared::new(loaded.tree, reactors);
         let mut p = Box::new(Process {
             n,
             status: member.status(),
             member,
             membership,
-            shared: Shared::new(loaded.tree, reactors),
-            reactors: (0..reactors).map(|id| ReactorThread::new(id, settings.clone(), &self.plan)).collect(),
+            reactors: (0..reactors).map(|id| ReactorThread::new(id, &shared, settings.clone(), &self.plan)).collect(),
+            shared,
             disk: DiskThreads::new(storage.open_log(self.plan.log, self.random.random(), started.unsaved)),
             size: self.plan.size,
             purge: None,

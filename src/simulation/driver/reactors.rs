@@ -3,7 +3,7 @@
 
 use super::{Death, Process, Task};
 use crate::member::{Input, LockTimes, Mode, SharedTree};
-use crate::reactor::{self, Delivery, Item, Linearizable, Number, Reactor, Turn, Wanted};
+use crate::reactor::{self, Common, Delivery, Item, Linearizable, Number, Reactor, Turn, Wanted};
 use crate::simulation::clients::{ToClient, ToServer, address};
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::plan::Plan;
@@ -17,7 +17,6 @@ use std::sync::Arc;
 #[derive(Default)]
 struct Mailbox {
     deliveries: RefCell<Vec<Delivery>>,
-    is_watching: Cell<bool>,
 }
 
 impl Mailbox {
@@ -30,6 +29,7 @@ impl Mailbox {
 pub struct Shared {
     pub tree: RefCell<Tree>,
     mailboxes: Vec<Mailbox>,
+    common: Arc<Common>,
     pub pause_changes: Cell<u64>,
 }
 
@@ -38,6 +38,7 @@ impl Shared {
         Shared {
             tree: RefCell::new(tree),
             mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
+            common: Common::new(reactors),
             pause_changes: Cell::new(0),
         }
     }
@@ -79,12 +80,8 @@ impl SharedTree for Shared {
         self.mailbox(reactor).deliveries.borrow().iter().map(|delivery| delivery.bytes.len()).sum()
     }
 
-    fn is_watching(&self, reactor: u16) -> bool {
-        self.mailbox(reactor).is_watching.get()
-    }
-
-    fn set_watching(&self, reactor: u16) {
-        self.mailbox(reactor).is_watching.set(true);
+    fn common(&self) -> &Common {
+        &self.common
     }
 }
 
@@ -104,10 +101,10 @@ pub struct ReactorThread {
 }
 
 impl ReactorThread {
-    pub fn new(id: u16, settings: Arc<reactor::Settings>, plan: &Plan) -> Self {
-        let mut reactor = Reactor::new(id, settings);
+    pub fn new(id: u16, shared: &Shared, settings: Arc<reactor::Settings>, plan: &Plan) -> Self {
+        let mut reactor = Reactor::within(&shared.common, id, settings);
         reactor.linearizable = Linearizable::new(&plan.linearizable);
-        reactor.share_limits(plan.settings.reactors.into(), plan.memory_bytes);
+        reactor.limit_memory(plan.memory_bytes);
         reactor.keeper = Some(Default::default());
         ReactorThread {
             reactor,
@@ -217,6 +214,7 @@ impl World {
         if reactor.needs_step() {
             self.wake(p, id);
         }
+        p.reactors[usize::from(id)].reactor.take_wakes().for_each(|other| self.wake(p, other));
     }
 
     /// One turn of a reactor's event loop.
@@ -265,7 +263,7 @@ impl World {
         reactor.set_pause_changes(p.shared.pause_changes.get(), turn);
         reactor.run(&p.shared.tree.borrow(), mailbox.deliveries.take(), input, p.member.outstanding(), now_ms, turn);
         if sweeps_at.take_if(|at| *at <= self.now).is_some() {
-            reactor.enforce_limits(0, now_ms, turn);
+            reactor.enforce_limits(now_ms, turn);
             reactor.silent(p.stall.read_until(now_ms), &mut turn.close);
         }
         if sweeps_at.is_none() && !connections.is_empty() {
@@ -273,7 +271,6 @@ impl World {
             *sweeps_at = Some(self.now + interval_ms);
             self.later(p.n, interval_ms, 0, Task::Turn(id));
         }
-        mailbox.is_watching.set(!reactor.watches().is_empty());
         // A closing connection may still have events in the reactor's send queue.
         let mut flushed = std::mem::take(&mut turn.flush);
         flushed.extend(&turn.close);

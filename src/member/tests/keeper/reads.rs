@@ -152,7 +152,7 @@ fn bounded_huge_replies_are_held_one_at_a_time() {
     assert_eq!(world.results(a), [(2, OK)]);
 
     world.reactors[0].sent(a.number, 0, || 0);
-    world.reactors[0].enforce_limits(0, 0, &mut Turn::default());
+    world.reactors[0].enforce_limits(0, &mut Turn::default());
     assert!(world.reactors[0].can_resume(b.number, 0));
     world.turn(0, Some((b.number, &[])));
     assert_eq!(world.results(b), [(2, OK)]);

@@ -2,9 +2,10 @@
 //! time.
 
 use super::{CommandRunner, ListingBudget};
-use crate::reactor::{Number, Reactor, WATCH_SHARDS};
+use crate::reactor::{Reactor, WATCH_SHARDS};
 use crate::telemetry::admin::view::WatchSummary;
 use crate::wire::proto::session::SessionId;
+use hashbrown::HashMap;
 use std::collections::BTreeMap;
 
 /// Counts the data watches, without visiting any.
@@ -15,33 +16,29 @@ pub(super) async fn summary(runner: &CommandRunner) -> WatchSummary {
         summary.connections += connections;
         summary.total += total;
     }
-    WatchSummary { paths: runner.driver.watches.paths(), ..summary }
+    WatchSummary { paths: runner.driver.common.watches.data_paths(), ..summary }
 }
 
-/// Lists the data watches by session. A reactor lists one shard at a time, and serves its clients in between.
+/// Lists the data watches by session. The table is locked for one shard at a time.
 pub(super) async fn listing(
     runner: &CommandRunner,
     listing_budget: &mut ListingBudget,
 ) -> Vec<(SessionId, Vec<String>)> {
-    let session = |reactor: &Reactor, number: Number| reactor.connection(number)?.session();
-    let sessions = move |reactor: &Reactor| -> Vec<_> {
-        reactor.watches().data_connections().filter_map(|number| session(reactor, number)).collect()
+    let sessions = |reactor: &Reactor| {
+        let session = |number| Some((reactor.key(number), reactor.connection(number)?.session()?));
+        Vec::from_iter(reactor.watches().data_connections().filter_map(session))
     };
-    let sessions = runner.query_reactors(move |reactor, _| sessions(reactor)).await.into_iter().flatten();
-    let mut by_session: BTreeMap<SessionId, Vec<String>> = sessions.map(|session| (session, Vec::new())).collect();
-    'shards: for shard in 0..WATCH_SHARDS {
-        let list = move |reactor: &Reactor| {
-            let mut watches = Vec::new();
-            for (path, numbers) in reactor.watches().data_watches_in(shard) {
-                watches.extend(numbers.filter_map(|number| Some((session(reactor, number)?, path.clone()))));
-            }
-            watches
-        };
-        for (session, path) in runner.query_reactors(move |reactor, _| list(reactor)).await.into_iter().flatten() {
+    let sessions: HashMap<_, _> =
+        runner.query_reactors(move |reactor, _| sessions(reactor)).await.into_iter().flatten().collect();
+    let mut by_session = BTreeMap::from_iter(sessions.values().map(|session| (*session, Vec::new())));
+
+    let table = &runner.driver.common.watches;
+    'paths: for (path, keys) in (0..WATCH_SHARDS).flat_map(|shard| table.data_watches_in(shard)) {
+        for session in keys.iter().filter_map(|key| sessions.get(key)) {
             if !listing_budget.take(&path) {
-                break 'shards;
+                break 'paths;
             }
-            by_session.entry(session).or_default().push(path.to_string());
+            by_session.entry(*session).or_default().push(path.to_string());
         }
     }
     by_session.into_iter().collect()

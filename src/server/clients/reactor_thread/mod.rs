@@ -206,9 +206,9 @@ type Word = ([u8; 4], Vec<u8>);
 pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     let live = shared.settings.current();
-    let mut reactor = Reactor::new(id as u16, live.settings.clone());
+    let mut reactor = Reactor::within(&shared.driver.common, id as u16, live.settings.clone());
     reactor.configure(&live);
-    reactor.share_limits(shared.driver.mailboxes.len(), Memory::of_this_process().limit);
+    reactor.limit_memory(Memory::of_this_process().limit);
     reactor.limit_hits = shared.driver.closes.limit_hits.clone();
     reactor.linearizable = shared.linearizable.clone();
     reactor.keeper = shared.keeper.clone();
@@ -563,7 +563,7 @@ impl EventLoop {
             if let Some(session) = sockets.reactor.closed(number) {
                 self.shared.driver.step(Input::ClientClosed { session, connection: sockets.reactor.key(number) });
             }
-            sockets.closed();
+            sockets.request_step();
             mailbox.connections.fetch_sub(1, Ordering::Relaxed);
         });
         // A four-letter word may have arrived with the client's last bytes.

@@ -148,7 +148,6 @@ impl Sockets {
             let now_ms = began_us / 1_000;
             reactor.set_pause_changes(driver.pause_changes(), effects);
             reactor.run(tree, mailbox.deliveries(), input, load, now_ms, effects);
-            mailbox.set_watching(!reactor.watches().is_empty());
             if reactor.wants_time() {
                 let spent_us = u64::try_from(driver.clock.now_us() - began_us).unwrap_or(0);
                 reactor.settle(spent_us, now_ms);
@@ -156,7 +155,6 @@ impl Sockets {
             began_us
         });
         let now_ms = began_us.saturating_sub_unsigned(waited_us) / 1_000;
-        driver.watches.update(self.id, reactor);
         reactor.readings.observe(metrics::GATE_WAIT_SECONDS, "readers", waited_us, 1);
         reactor.count_reads(|| driver.clock.now_ms() - now_ms);
     }
@@ -227,17 +225,12 @@ impl Sockets {
         self.reactor.needs_step() || !self.effects.close.is_empty()
     }
 
-    /// Schedules another step if one is needed.
-    fn request_step(&self) {
+    /// Schedules another step for each reactor that needs one.
+    pub fn request_step(&mut self) {
+        self.reactor.take_wakes().for_each(|other| self.driver.mailboxes[usize::from(other)].wake());
         if self.needs_step() {
             self.driver.mailboxes[self.id].wake();
         }
-    }
-
-    /// Called after [`Reactor::closed`].
-    pub fn closed(&mut self) {
-        self.driver.watches.update(self.id, &mut self.reactor);
-        self.request_step();
     }
 
     /// Runs the reactor's periodic check of all connections.
@@ -245,8 +238,7 @@ impl Sockets {
         // These clients wait for the server, and must not count as stalled.
         self.large_writes.not_begun().for_each(|number| self.reactor.excuse_stall(number));
 
-        self.reactor.enforce_limits(self.driver.watches.bytes_of_others(self.id), now_ms, &mut self.effects);
-        self.driver.watches.update(self.id, &mut self.reactor);
+        self.reactor.enforce_limits(now_ms, &mut self.effects);
         self.flush_and_close(None);
     }
 
