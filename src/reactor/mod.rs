@@ -361,16 +361,17 @@ impl Reactor {
     /// closing connection. While the session is being opened, it is the longer of that and the session timeout. Once
     /// the session is open, it is twice the longer one.
     pub fn silent(&self, now_ms: i64, out: &mut Vec<Number>) {
-        for (number, connection) in self.connections.iter() {
-            let least = self.settings.sessionless_timeout_ms;
-            let limit = match connection.state {
-                State::Open { .. } => i64::from(connection.timeout_ms()).max(least) * 2,
-                State::Connecting => i64::from(connection.timeout_ms()).max(least),
-                _ => least,
-            };
-            if now_ms - connection.heard_ms() > limit {
-                out.push(number);
-            }
-        }
+        let silent = self.connections.iter().filter(|(_, connection)| now_ms >= self.idle_deadline_ms(connection));
+        out.extend(silent.map(|(number, _)| number));
+    }
+
+    fn idle_deadline_ms(&self, connection: &Connection) -> i64 {
+        let least = self.settings.sessionless_timeout_ms;
+        let limit = match connection.state {
+            State::Open { .. } => i64::from(connection.timeout_ms()).max(least) * 2,
+            State::Connecting => i64::from(connection.timeout_ms()).max(least),
+            _ => least,
+        };
+        (connection.heard_ms() + 1).saturating_add(limit)
     }
 }

@@ -33,6 +33,11 @@ impl Connection {
         !self.is_socket_full && (self.is_held_up(false) || !self.queue.is_empty())
     }
 
+    /// Whether a sweep would find nothing to do.
+    fn is_idle(&self) -> bool {
+        self.input.is_empty() && self.queue.is_empty() && self.output.is_empty() && !self.is_held_up(false)
+    }
+
     /// If so, its output is withheld because of its own silence.
     fn has_missed_ping(&self, now_ms: i64) -> bool {
         let State::Open { touch, .. } = &self.state else { return true };
@@ -56,6 +61,19 @@ impl Reactor {
     /// How often the driver calls [`Reactor::enforce_limits`].
     pub(crate) fn sweep_interval_ms(&self) -> i64 {
         (i64::from(self.settings.min_session_timeout_ms) / SWEEPS_PER_TIMEOUT).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS)
+    }
+
+    /// Called after a sweep. If the reactor is *idle*, returns when the next sweep is due unless another iteration runs
+    /// first: `i64::MAX` without connections.
+    pub(crate) fn idle_until_ms(&self) -> Option<i64> {
+        if [Resource::Output, Resource::Input].iter().any(|resource| self.limits.pool(*resource).extension() > 0) {
+            return None;
+        }
+
+        self.connections.iter().try_fold(i64::MAX, |until_ms, (number, connection)| {
+            let is_idle = connection.is_idle() && !connection.is_delayed && !self.withheld.contains(number);
+            is_idle.then(|| until_ms.min(self.idle_deadline_ms(connection)))
+        })
     }
 
     /// Lets a connection pass the next check for stalled clients.

@@ -99,6 +99,17 @@ impl Group {
         drop(self.cancelled.wait_while(locked(&self.failure), |_| !self.is_cancelled()));
     }
 
+    /// Waits for a condition whose changes are followed by [`Group::recheck`]. Returns false if the group is cancelled.
+    pub fn wait_for(&self, condition: impl Fn() -> bool) -> bool {
+        drop(self.cancelled.wait_while(locked(&self.failure), |_| !self.is_cancelled() && !condition()));
+        !self.is_cancelled()
+    }
+
+    pub fn recheck(&self) {
+        drop(locked(&self.failure));
+        self.cancelled.notify_all();
+    }
+
     pub fn take_failure(&self) -> Result<(), ServerError> {
         locked(&self.failure).take().map_or(Ok(()), Err)
     }

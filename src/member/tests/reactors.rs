@@ -116,3 +116,24 @@ fn bounded_the_client_with_the_most_watches_pays_whichever_reactor_reaches_the_l
     world.wake();
     assert_eq!(world.closed, [(1, clients[0].number)]);
 }
+
+#[test]
+fn only_an_idle_reactor_skips_its_sweeps() {
+    let (mut world, client) = with_a_node_of(0);
+    assert_eq!(world.reactors[1].idle_until_ms(), Some(i64::MAX));
+
+    let until_ms = world.reactors[0].idle_until_ms().unwrap();
+    for (now_ms, count) in [(until_ms - 1, 0), (until_ms, 1)] {
+        let mut silent = Vec::new();
+        world.reactors[0].silent(now_ms, &mut silent);
+        assert_eq!(silent.len(), count);
+    }
+
+    let write = write_of("/a", 10);
+    for part in [&write[..9], &write[9..]] {
+        world.offer(client, part);
+        assert_eq!(world.reactors[0].idle_until_ms(), None);
+    }
+    world.settle();
+    assert_eq!(world.reactors[0].idle_until_ms(), None, "the reply is unread");
+}

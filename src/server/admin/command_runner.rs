@@ -23,7 +23,7 @@ use crate::disk::{Dirs, size_below};
 use crate::member::{Member, Mode as Role};
 use crate::reactor::{Reactor, ReactorStats};
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
-use crate::server::driver::Driver;
+use crate::server::driver::{Driver, Mailbox};
 use crate::server::peers::Link;
 use crate::survey::{AdminEndpoint, LocalEndpoint, REPORT_REQUEST, TRIAL_REQUEST};
 use crate::telemetry::admin::top::{TALKERS_SHOWN, Talk};
@@ -281,14 +281,7 @@ impl CommandRunner {
 
     /// A row of the admin server's history: cheap enough to be taken each second.
     pub async fn history_row(&self) -> Row {
-        let mut sum = ReactorStats::default();
-        for stats in self.query_reactors(|reactor, _| reactor.stats).await {
-            sum.received += stats.received;
-            sum.sent += stats.sent;
-            sum.bytes_received += stats.bytes_received;
-            sum.latency_sum_ms += stats.latency_sum_ms;
-            sum.latency_count += stats.latency_count;
-        }
+        let sum = self.reactor_stats().await;
         let (syncs, sync_us) = self.disk_metrics.syncs();
         let of = |number: u64| number as i64;
         [
@@ -305,18 +298,47 @@ impl CommandRunner {
         ]
     }
 
+    /// The sum over all reactors. It wakes no idle one.
+    async fn reactor_stats(&self) -> ReactorStats {
+        let mut sum = ReactorStats::default();
+        let mut active = Vec::new();
+        for mailbox in &self.driver.mailboxes {
+            match mailbox.idle_stats() {
+                Some(stats) => sum.merge(&stats),
+                None => active.push(mailbox),
+            }
+        }
+
+        self.query_some(active, |reactor, _| reactor.stats).await.iter().for_each(|stats| sum.merge(stats));
+        sum
+    }
+
     async fn query_reactors<R: Send + 'static>(
         &self,
         query: impl Fn(&mut Reactor, &Driver) -> R + Clone + Send + 'static,
     ) -> Vec<R> {
-        let mut answers = Vec::new();
-        for mailbox in &self.driver.mailboxes {
+        self.query_some(self.driver.mailboxes.iter().collect(), query).await
+    }
+
+    /// The reactors answer at the same time.
+    async fn query_some<R: Send + 'static>(
+        &self,
+        mailboxes: Vec<&Mailbox>,
+        query: impl Fn(&mut Reactor, &Driver) -> R + Clone + Send + 'static,
+    ) -> Vec<R> {
+        let mut pending = Vec::new();
+        for mailbox in mailboxes {
             let (to, from) = oneshot::channel();
             let query = query.clone();
             // A query that a stopped reactor leaves in its mailbox must not keep the driver alive.
             let driver = Arc::downgrade(&self.driver);
             mailbox
                 .query(Box::new(move |reactor| drop(driver.upgrade().map(|driver| to.send(query(reactor, &driver))))));
+            pending.push(from);
+        }
+
+        let mut answers = Vec::new();
+        for from in pending {
             answers.extend(from.await);
         }
         answers
@@ -333,11 +355,10 @@ impl CommandRunner {
             ..View::not_serving()
         };
         let mut all = ReactorSample::default();
-        if wants(Part::Connections) || wants(Part::Statistics) {
-            let parts = parts.to_vec();
-            for sample in self.query_reactors(move |reactor, driver| sample_reactor(reactor, driver, &parts)).await {
-                all.add(sample);
-            }
+        if wants(Part::Connections) {
+            self.query_reactors(sample_reactor).await.into_iter().for_each(|sample| all.add(sample));
+        } else if wants(Part::Statistics) {
+            all.stats = self.reactor_stats().await;
         }
         (view.connections, view.secure_connections) = (all.connections, all.secure_connections);
         if wants(Part::Watches) {
@@ -483,14 +504,12 @@ fn sample_talkers(reactor: &mut Reactor, driver: &Driver) -> TalkerSample {
     (reactor.ledger().cloned(), clients.collect(), watches.collect())
 }
 
-fn sample_reactor(reactor: &Reactor, driver: &Driver, parts: &[Part]) -> ReactorSample {
+fn sample_reactor(reactor: &mut Reactor, driver: &Driver) -> ReactorSample {
     let offset = driver.clock.wall_ms() - driver.clock.now_ms();
     let mut sample = ReactorSample { stats: reactor.stats, ..ReactorSample::default() };
-    if parts.contains(&Part::Connections) {
-        for (_, connection) in reactor.connections() {
-            let port = if connection.is_secure() { &mut sample.secure_connections } else { &mut sample.connections };
-            port.push(shown(connection, offset));
-        }
+    for (_, connection) in reactor.connections() {
+        let port = if connection.is_secure() { &mut sample.secure_connections } else { &mut sample.connections };
+        port.push(shown(connection, offset));
     }
     sample
 }

@@ -7,11 +7,13 @@ use crate::server::threads::sleep;
 use crate::server::{ServerError, thread};
 use crate::survey::Resources;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-const INTERVAL: Duration = Duration::from_millis(500);
-/// The limit is read again, and the warning repeated, after this many intervals.
-const INTERVALS_PER_ROUND: usize = 120;
+const INTERVAL_MIN: Duration = Duration::from_millis(500);
+/// The limit is read again, and the warning repeated, after this time.
+const ROUND: Duration = Duration::from_secs(60);
+/// The fastest growth that is expected. Far below the limit, the checks are rare.
+const GROWTH_BYTES_PER_MS: u64 = 1 << 20;
 
 /// `memoryBudgetInMb`, in bytes.
 fn budget(config: &Config) -> Option<u64> {
@@ -48,14 +50,18 @@ pub(in crate::server) fn start(budget: Arc<Budget>) -> Result<(), ServerError> {
         loop {
             let mut resources = resources(budget.memory());
             let mut has_warned = false;
+            let began = Instant::now();
 
-            for _ in 0..INTERVALS_PER_ROUND {
+            while began.elapsed() < ROUND {
                 resources.memory_bytes = platform::resident_bytes().unwrap_or(0);
                 if let Some(warning) = resources.memory_warning().filter(|_| !has_warned) {
                     tracing::warn!("this server {warning}");
                     has_warned = true;
                 }
-                if !sleep(INTERVAL) {
+
+                let room =
+                    (resources.unguarded_limit_bytes.unwrap_or(u64::MAX) / 2).saturating_sub(resources.memory_bytes);
+                if !sleep(Duration::from_millis(room / GROWTH_BYTES_PER_MS).clamp(INTERVAL_MIN, ROUND)) {
                     return;
                 }
             }

@@ -27,10 +27,9 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
     driver.live.register(&meter);
 
     disk_thread("budgets".into(), move || {
-        while sleep(INTERVAL) && !meter.driver.status().is_stopping {
-            if meter.driver.budget.is_limited() {
-                meter.measure();
-            }
+        let driver = &meter.driver;
+        while driver.group.wait_for(|| driver.budget.is_limited()) && sleep(INTERVAL) && !driver.status().is_stopping {
+            meter.measure();
         }
     })?;
     Ok(driver.budget.clone())
@@ -59,6 +58,7 @@ impl Meter {
             return;
         }
         self.driver.budget.set_limits(limits);
+        self.driver.group.recheck();
 
         let latest = self.measure();
         for (shortage, limit, measured) in [
@@ -91,7 +91,14 @@ impl Meter {
 
         // The directories may belong to the next server by now.
         if !self.driver.status().is_stopping {
+            let lacks_memory = || self.driver.budget.shortages().any(|shortage| shortage == Shortage::Memory);
+            let had_memory = !lacks_memory();
             apply(&self.driver.budget, &self.dirs, *latest);
+
+            // The limit on watches falls, in idle reactors too.
+            if had_memory && lacks_memory() {
+                self.driver.mailboxes.iter().for_each(|mailbox| mailbox.wake());
+            }
         }
         *latest
     }

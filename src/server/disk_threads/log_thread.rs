@@ -13,8 +13,8 @@ use crate::telemetry::metrics::{self, PROPOSAL_ACK_CREATION_LATENCY as ACK_CREAT
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// The longest sleep of the idle thread.
-const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The longest sleep of the idle thread. New work and a stop wake it.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The transaction log of a server.
 pub struct Log {

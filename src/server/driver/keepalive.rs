@@ -6,19 +6,35 @@
 
 use crate::consensus::extension::Extension;
 use crate::server::peers::Link;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::time::Duration;
+use crate::server::threads::sleep;
+use std::sync::mpsc::{Receiver, TryRecvError};
+use std::time::{Duration, Instant};
 
-/// The timer sends the current links whenever it runs. While it does not, each of them gets an empty packet.
-pub(super) fn run(from_timer: &Receiver<Vec<Link>>, interval: Duration) {
+/// When the timer has run, and the links of that time.
+pub(super) type TimerRun = (Instant, Vec<Link>);
+
+/// While the timer does not run, each link gets an empty packet. This thread sleeps apart from the channel, so that the
+/// timer does not wake it.
+pub(super) fn run(from_timer: &Receiver<TimerRun>, interval: Duration) {
     let mut links = Vec::new();
+    let mut since = Instant::now();
+
     loop {
-        match from_timer.recv_timeout(interval) {
-            Ok(current) => links = current,
-            Err(RecvTimeoutError::Timeout) => {
-                links.iter().filter(|link| link.send([Extension::default().packet()])).for_each(Link::flush);
+        match from_timer.try_recv() {
+            Ok((at, current)) => {
+                since = at;
+                links = current;
             }
-            Err(RecvTimeoutError::Disconnected) => return,
+            Err(TryRecvError::Empty) if since.elapsed() >= interval => {
+                links.iter().filter(|link| link.send([Extension::default().packet()])).for_each(Link::flush);
+                since = Instant::now();
+            }
+            Err(TryRecvError::Empty) => {
+                if !sleep(interval.saturating_sub(since.elapsed())) {
+                    return;
+                }
+            }
+            Err(TryRecvError::Disconnected) => return,
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 impl Driver {
     /// Opens a member's election port, and starts the job thread, the core and the timer. Returns the timer thread,
@@ -82,7 +82,7 @@ impl Driver {
     }
 
     /// Sleeps until the core's next deadline, and one tick at most, so that a pause of the process is noticed.
-    fn run_timer(&self, disk_metrics: &DiskMetrics, to_keepalive: Sender<Vec<Link>>) {
+    fn run_timer(&self, disk_metrics: &DiskMetrics, to_keepalive: Sender<keepalive::TimerRun>) {
         let mut woke_ms = self.clock.now_ms();
         loop {
             let mut state = self.lock();
@@ -91,7 +91,7 @@ impl Driver {
             }
             let links = state.member.keepalive_links().filter_map(|link| state.links.get(&link).cloned());
             // A standalone server has no receiver.
-            let _ = to_keepalive.send(links.collect());
+            let _ = to_keepalive.send((Instant::now(), links.collect()));
 
             // No input was read during this thread's own step either.
             let slept_ms = self.clock.now_ms();

@@ -1,7 +1,7 @@
 //! The input queues of one reactor: replies and changes in the order in which they were applied, new connections, and
 //! queries of admin commands. Must not depend on the reactor's thread.
 
-use crate::reactor::{Delivery, Reactor};
+use crate::reactor::{Delivery, Reactor, ReactorStats};
 use crate::server::net::limits::Admitted;
 use crate::server::tls::TlsSession;
 use std::net::{SocketAddr, TcpStream};
@@ -29,6 +29,7 @@ pub struct Mail {
     pub deliveries: Vec<Delivery>,
     pub arrivals: Vec<Arrival>,
     pub queries: Vec<Query>,
+    idle_stats: Option<ReactorStats>,
 }
 
 /// The mailbox of a reactor.
@@ -95,6 +96,17 @@ impl Mailbox {
         self.has_deliveries.store(false, Ordering::Relaxed);
         self.bytes.store(0, Ordering::Relaxed);
         std::mem::take(&mut mail.deliveries)
+    }
+
+    /// The reactor leaves its statistics here while it is idle.
+    pub fn set_idle_stats(&self, stats: Option<ReactorStats>) {
+        self.lock().idle_stats = stats;
+    }
+
+    /// The statistics of a reactor that is idle and has no mail. Periodic checks use them instead of waking it.
+    pub fn idle_stats(&self) -> Option<ReactorStats> {
+        let mail = self.lock();
+        mail.idle_stats.filter(|_| mail.deliveries.is_empty() && mail.arrivals.is_empty() && mail.queries.is_empty())
     }
 
     /// Takes the new connections and the queries.

@@ -20,7 +20,7 @@ pub(super) mod tests;
 
 pub(super) use feeder::Feeder;
 pub(super) use health::Vitals;
-pub(super) use mailbox::Arrival;
+pub(super) use mailbox::{Arrival, Mailbox};
 
 use super::disk_threads::audit_log::AuditLog;
 use super::live::{Live, Part, Reload};
@@ -45,7 +45,6 @@ use crate::wire::proto::Zxid;
 use hashbrown::HashMap;
 use links::Network;
 use log_queue::LogQueue;
-use mailbox::Mailbox;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
@@ -70,7 +69,7 @@ pub(super) struct Driver {
     /// TLS handshakes that have failed since clients began to be served.
     pub auth_failed: AtomicI64,
     /// Once it is cancelled, the core takes no step.
-    group: Arc<Group>,
+    pub group: Arc<Group>,
     published: Published,
     storage: Storage<RealDisk>,
     /// The instance of the membership that writes the configuration files. Only barrier jobs use it.

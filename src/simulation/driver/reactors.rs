@@ -262,12 +262,15 @@ impl World {
         reactor.set_sharers(p.status.outstanding_divisor);
         reactor.set_pause_changes(p.shared.pause_changes.get(), turn);
         reactor.run(&p.shared.tree.borrow(), mailbox.deliveries.take(), input, p.member.outstanding(), now_ms, turn);
+
+        let mut interval_ms = reactor.sweep_interval_ms();
         if sweeps_at.take_if(|at| *at <= self.now).is_some() {
             reactor.enforce_limits(now_ms, turn);
             reactor.silent(p.stall.read_until(now_ms), &mut turn.close);
+            interval_ms =
+                reactor.idle_until_ms().map_or(0, |until_ms| until_ms.saturating_sub(now_ms)).max(interval_ms);
         }
-        if sweeps_at.is_none() && !connections.is_empty() {
-            let interval_ms = reactor.sweep_interval_ms();
+        if !connections.is_empty() && sweeps_at.is_none_or(|at| at > self.now + interval_ms) {
             *sweeps_at = Some(self.now + interval_ms);
             self.later(p.n, interval_ms, 0, Task::Turn(id));
         }

@@ -54,7 +54,7 @@ impl PendingChecks {
             blocking(move || driver.vitals())
         });
         if self.reactors.is_empty() {
-            for mailbox in &driver.mailboxes {
+            for mailbox in driver.mailboxes.iter().filter(|mailbox| mailbox.idle_stats().is_none()) {
                 let (sender, response) = oneshot::channel();
                 mailbox.query(Box::new(move |_| _ = sender.send(())));
                 self.reactors.push(response);

@@ -5,6 +5,7 @@
 mod heavy_queue;
 mod large_writes;
 mod sockets;
+mod sweeps;
 
 use super::client_port::Listeners;
 use super::over_limit;
@@ -194,6 +195,9 @@ struct EventLoop {
     pacing_changed: Notify,
     /// Wakes [`EventLoop::unstall`] after queries, one of which may have been a reload.
     queried: Notify,
+    /// Set while [`EventLoop::sweep`] waits for the next step.
+    is_idle: Cell<bool>,
+    idle_ended: Notify,
     /// Four-letter words that the tasks of their connections have not picked up yet.
     pending_words: RefCell<HashMap<Number, Word>>,
 }
@@ -229,12 +233,13 @@ pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) 
         pacing_ms: Cell::new(None),
         pacing_changed: Notify::new(),
         queried: Notify::new(),
+        is_idle: Cell::new(false),
+        idle_ended: Notify::new(),
         pending_words: RefCell::default(),
     });
     runtime.block_on(async move {
         let mut tasks = JoinSet::new();
         tasks.spawn_local(event_loop.clone().sweep());
-        tasks.spawn_local(event_loop.clone().enforce_limits());
         tasks.spawn_local(event_loop.clone().submit_pending());
         tasks.spawn_local(event_loop.clone().write_large_replies());
         tasks.spawn_local(event_loop.clone().watch_links());
@@ -273,6 +278,10 @@ impl EventLoop {
     /// Runs steps, and passes their submissions and four-letter words to the tasks that handle them.
     fn run<R>(self: &Rc<Self>, steps: impl FnOnce(&mut Sockets) -> R) -> R {
         let mut sockets = self.sockets();
+        if self.is_idle.get() {
+            self.end_idle(&mut sockets.reactor);
+        }
+
         let result = steps(&mut sockets);
         if sockets.reactor.pacing_deadline() != self.pacing_ms.get() {
             self.pacing_changed.notify_one();
@@ -414,15 +423,18 @@ impl EventLoop {
     async fn unstall(self: Rc<Self>) {
         loop {
             let throttle = self.sockets().reactor.settings().throttle;
+            if self.is_idle.get() {
+                self.idle_ended.notified().await;
+                continue;
+            }
             if throttle.max_requests <= 0 {
                 self.queried.notified().await;
                 continue;
             }
 
             tokio::time::sleep(Duration::from_millis(throttle.stall_time_ms.max(1).unsigned_abs())).await;
-            self.run(|sockets| {
-                sockets.reactor.stalled().into_iter().for_each(|number| sockets.step(Some((number, &[]))))
-            });
+            let stalled = self.sockets().reactor.stalled();
+            stalled.into_iter().for_each(|number| self.run(|sockets| sockets.step(Some((number, &[])))));
         }
     }
 
@@ -438,42 +450,6 @@ impl EventLoop {
                 Some(due_ms) => drop(tokio::time::timeout(clock.until(due_ms), changed).await),
                 None => changed.await,
             }
-        }
-    }
-
-    /// Once a second, closes idle connections and updates the statistics.
-    async fn sweep(self: Rc<Self>) {
-        let mut interval = tokio::time::interval(Duration::from_secs(1));
-        let mut silent = Vec::new();
-        loop {
-            interval.tick().await;
-            self.newly_heavy.set(0);
-            let now_ms = self.shared.driver.clock.now_ms();
-            let mut sockets = self.sockets();
-            let reactor = &mut sockets.reactor;
-            reactor.silent(self.shared.driver.stall.read_until(now_ms), &mut silent);
-            reactor.count_talkers(now_ms);
-            reactor.readings.turn(now_ms);
-            reactor.readings.add(metrics::SESSIONLESS_CONNECTIONS_EXPIRED, silent.len() as i64);
-            for number in silent.drain(..) {
-                sockets.reactor.note_close(number, CloseReason::IdleTimeout);
-                sockets.close(number);
-            }
-            sockets.wake_blocked();
-        }
-    }
-
-    /// Enforces the memory limits, and answers the pings of connections that wait.
-    async fn enforce_limits(self: Rc<Self>) {
-        let interval = Duration::from_millis(self.sockets().reactor.sweep_interval_ms().unsigned_abs());
-        loop {
-            tokio::time::sleep(interval).await;
-            self.run(|sockets| {
-                if sockets.reactor.connections().next().is_some() {
-                    sockets.step(None);
-                    sockets.enforce_limits(self.shared.driver.clock.now_ms());
-                }
-            });
         }
     }
 
@@ -540,13 +516,12 @@ impl EventLoop {
             mailbox.connections.fetch_add(1, Ordering::Relaxed);
         }
         set_options(&stream, self.shared.keep_alive);
-        let number = {
-            let mut sockets = self.sockets();
+        let number = self.run(|sockets| {
             let name = tls_session.as_ref().and_then(|tls_session| tls_session.name.as_deref());
             let number = sockets.reactor.open_as(peer, name, permit.is_secure(), self.shared.driver.clock.now_ms());
             sockets.open(number, stream, tls_session);
             number
-        };
+        });
         if let Some(word) = word {
             self.run(|sockets| sockets.step(Some((number, &word))));
         }
