@@ -125,8 +125,8 @@ methods {
     multi_read_max_response_bytes: i64 = Key::prop("multiRead.maxResponseBytes", IntOrDefault, "67108864", Now).unit(Bytes),
         "Maximum size of the data and the child names in the reply to a multiRead; 0 or less means 1 GB.";
     reactor_threads: i32 = Key::prop("reactorThreads", IntOrDefault, "0", Now),
-        "Number of threads that serve client connections and reads, at most 64; 0 or less means one for each core but \
-         one. Fewer threads use less CPU at a low load.";
+        "Number of threads that serve client connections and reads, at most 64; 0 or less means half of the cores, up to \
+         four. Fewer threads use less CPU at a low load.";
     set_watches_max_bytes: i32 = Key::prop("setWatches.maxBytes", IntOrDefault, "16777216", Now).unit(Bytes)
         .bound(AtLeast(0)),
         "Maximum size of a setWatches request, if it is larger than jute.maxbuffer. Some clients restore all their \

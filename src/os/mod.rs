@@ -12,6 +12,7 @@ pub(crate) mod reload_socket;
 pub(crate) mod resolver;
 pub mod signals;
 pub mod systemd;
+pub(crate) mod threads;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -16,7 +16,7 @@ use super::live::Live;
 use super::stop::{LogThread, Resources};
 use super::threads::disk_thread;
 use super::{ServerError, disk_threads, locked, net, provider_of};
-use crate::config::{Config, REACTORS_MAX};
+use crate::config::Config;
 use crate::consensus::membership::Membership;
 use crate::consensus::membership::startup::{self, Refusal};
 use crate::disk::procedures::{self, LoadTimes, Storage};
@@ -203,10 +203,10 @@ pub(super) fn load(
     let Recovery { config, storage, membership, mut data, start } =
         recover(&RealDisk, config, |config| disk_threads::storage(config, clock).with_progress(progress.clone()))?;
 
-    // One core is left to the log and the other threads.
-    let by_cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1);
-    let configured = usize::try_from(config.reactor_threads()).ok().filter(|count| *count > 0);
-    let reactors = configured.unwrap_or_else(by_cores).clamp(1, REACTORS_MAX);
+    let cores = crate::os::threads::cores();
+    let reactors = super::driver::reactor_count(config.reactor_threads(), cores);
+    tracing::info!(reactors, cores, "threads that serve clients (reactorThreads)");
+
     let recovered = Recovered {
         tree: &mut data.tree,
         rules: rules(&config, &storage, policy),

@@ -293,7 +293,7 @@ impl CommandRunner {
             sum.latency_count,
             of(syncs),
             of(sync_us),
-            self.connections() as i64,
+            self.driver.connections() as i64,
             self.driver.outstanding() as i64,
         ]
     }
@@ -417,7 +417,7 @@ impl CommandRunner {
             latency,
             received: stats.received,
             sent: stats.sent,
-            connections: self.connections(),
+            connections: self.driver.connections(),
             outstanding: self.driver.outstanding(),
             zxid,
             mode: match role {
@@ -475,10 +475,6 @@ impl CommandRunner {
         }
         talk.talkers = Summary::of(&ledgers, TALKERS_SHOWN);
         talk
-    }
-
-    fn connections(&self) -> usize {
-        self.driver.mailboxes.iter().map(|mailbox| mailbox.connections.load(Ordering::Relaxed)).sum()
     }
 }
 

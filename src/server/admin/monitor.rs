@@ -128,6 +128,9 @@ impl Monitor {
         let dropped_events = self.driver.audit.as_ref().map_or(0, |audit| audit.dropped());
         readings.set_own(metrics::AUDIT_EVENTS_DROPPED_TOTAL, "", dropped_events as f64);
         readings.set_own(metrics::THREADS, "", process.threads as f64);
+        readings.set_own(metrics::REACTOR_THREADS, "", self.driver.mailboxes.len() as f64);
+        readings.set_own(metrics::REACTOR_BUSY_RATIO, "mean", self.driver.reactor_load.mean());
+        readings.set_own(metrics::REACTOR_BUSY_RATIO, "max", self.driver.reactor_load.max());
         readings.set_own(metrics::SCRAPE_SECONDS, "", started.elapsed().as_secs_f64());
         prometheus::filtered(prometheus::text(&readings, self.shows_process.then_some(&process)), names)
     }
@@ -224,8 +227,7 @@ impl Monitor {
     }
 
     fn put_connections(&self, stats: &ReactorStats, watches: usize, readings: &mut Readings) {
-        let mailboxes = &self.driver.mailboxes;
-        let connections: usize = mailboxes.iter().map(|mailbox| mailbox.connections.load(Ordering::Relaxed)).sum();
+        let connections = self.driver.connections();
         let mean =
             if stats.latency_count == 0 { 0.0 } else { stats.latency_sum_ms as f64 / stats.latency_count as f64 };
         readings.set(metrics::AVG_LATENCY, mean);

@@ -14,6 +14,7 @@ mod lifecycle;
 mod links;
 mod log_queue;
 mod mailbox;
+mod reactor_load;
 mod step;
 #[cfg(test)]
 pub(super) mod tests;
@@ -21,6 +22,7 @@ pub(super) mod tests;
 pub(super) use feeder::Feeder;
 pub(super) use health::Vitals;
 pub(super) use mailbox::{Arrival, Mailbox};
+pub(super) use reactor_load::reactor_count;
 
 use super::disk_threads::audit_log::AuditLog;
 use super::live::{Live, Part, Reload};
@@ -37,6 +39,7 @@ use crate::disk::markers::Committed;
 use crate::disk::procedures::Storage;
 use crate::member::{Input, Job, LockTimes, Member, Mode, Now, Output, SharedTree, Stall, Status};
 use crate::os::clock::Clock;
+use crate::os::threads::cores;
 use crate::policy::guard::Budget;
 use crate::reactor::{Common, Delivery, Reactor, Submission};
 use crate::state::tree::Tree;
@@ -45,6 +48,7 @@ use crate::wire::proto::Zxid;
 use hashbrown::HashMap;
 use links::Network;
 use log_queue::LogQueue;
+use reactor_load::ReactorLoad;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
@@ -56,6 +60,7 @@ pub(super) struct Driver {
     /// One for each reactor.
     pub mailboxes: Vec<Mailbox>,
     pub common: Arc<Common>,
+    pub reactor_load: ReactorLoad,
     pub clock: Clock,
     pub stall: Stall,
     pub audit: Option<Arc<AuditLog>>,
@@ -152,6 +157,7 @@ impl Driver {
             tree: TreeLock::new(tree, reactors),
             mailboxes: (0..reactors).map(|_| Mailbox::default()).collect(),
             common: Common::new(reactors as u16),
+            reactor_load: ReactorLoad::new(reactors, cores()),
             clock,
             stall: Stall::default(),
             audit,
@@ -230,6 +236,11 @@ impl Driver {
     /// Writes of this server's clients that have no reply yet. Takes no lock.
     pub fn outstanding(&self) -> usize {
         self.published.outstanding.load(Ordering::Relaxed)
+    }
+
+    /// The client connections of all reactors. Takes no lock.
+    pub fn connections(&self) -> usize {
+        self.mailboxes.iter().map(|mailbox| mailbox.connections.load(Ordering::Relaxed)).sum()
     }
 
     /// Passes a reactor's batch to the core.

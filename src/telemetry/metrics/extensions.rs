@@ -55,6 +55,9 @@ own! {
     MEMORY_LIMIT_RATIO = "oxkeeper_memory_limit_ratio", Gauge, "",
         "Resident memory as a share of the memory limit; absent if memoryBudgetInMb is below that limit";
     THREADS = "oxkeeper_threads", Gauge, "", "Number of threads in this process";
+    REACTOR_THREADS = "oxkeeper_reactor_threads", Gauge, "", "Number of threads that serve client connections (reactorThreads)";
+    REACTOR_BUSY_RATIO = "oxkeeper_reactor_busy_ratio", Gauge, "statistic",
+        "Share of a core that a client thread has used in the last seconds: the mean and the max over these threads";
     BUILD_INFO = "oxkeeper_build_info", Gauge, "version", "Always 1; the label holds the Oxkeeper version";
     SCRUB_PASSES_TOTAL = "oxkeeper_scrub_passes_total", Counter, "", "Completed checks of the files that a restart needs";
     SCRUB_BYTES_TOTAL = "oxkeeper_scrub_bytes_total", Counter, "", "Bytes of snapshots and transaction logs that scrubbing has verified";

@@ -74,11 +74,12 @@ impl CommandRunner {
     }
 
     /// The limits that act, except for the budgets, and the trouble with certificates.
-    fn warnings(&self) -> Vec<String> {
+    fn warnings(&self, own_connections: usize) -> Vec<String> {
         let driver = &self.driver;
         let wall_ms = driver.clock.wall_ms();
         let mut warnings = Vec::from_iter(driver.closes.limit_hits.active(driver.clock.now_ms()).map(String::from));
 
+        warnings.extend(driver.reactor_load.advice(driver.connections().saturating_sub(own_connections)));
         if driver.member(|member| member.engine().over_quota_ms).is_some_and(|at_ms| wall_ms - at_ms < ACTIVE_MS) {
             warnings.push("rejects writes above a hard quota; its log names the subtree".into());
         }
@@ -112,7 +113,7 @@ impl CommandRunner {
             id: configuration.as_ref().map(|_| id),
             role,
             zxid: Some(driver.tree.read(|tree| tree.zxid().0)),
-            clients: Some(self.connections().saturating_sub(own_connections) as u64),
+            clients: Some(driver.connections().saturating_sub(own_connections) as u64),
             is_reconfiguring: configuration.as_ref().is_some_and(|known| known.proposed.is_some()),
             followers: driver.member(Member::followers),
             observers: driver.member(Member::observers).into_iter().map(|(_, id)| id).collect(),
@@ -123,7 +124,7 @@ impl CommandRunner {
             findings: HealthView::of(driver).findings,
             peers: driver.contacts().map(peer_view),
             budgets_reached: driver.budget.shortages().map(|shortage| shortage.key().into()).collect(),
-            warnings: self.warnings(),
+            warnings: self.warnings(own_connections),
             has_quorum_tls: driver.live.config().ssl_quorum,
             refuses_clients: !driver.serves_clients(),
             ..Report::default()

@@ -45,6 +45,8 @@ use tokio::task::{JoinSet, spawn_local};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 /// The least time between two log lines about rejected connections.
 const LOG_INTERVAL_MS: i64 = 10_000;
+/// The least time between two log lines about busy reactors.
+const BUSY_LOG_INTERVAL_MS: i64 = 600_000;
 /// How long a closing connection waits for its client to read more of the remaining output.
 const LINGER: Duration = Duration::from_secs(5);
 /// Work of heavy connections after which the thread polls its sockets again.
@@ -85,16 +87,17 @@ pub struct ReactorShared {
     pub log_limits: LogLimits,
 }
 
-/// Rate limits for log lines about rejected connections. Otherwise one client could fill the disk.
+/// Rate limits for log lines that clients cause. Otherwise one client could fill the disk.
 pub struct LogLimits {
     refused: Mutex<LogLimiter>,
     failed: Mutex<LogLimiter>,
+    busy: Mutex<LogLimiter>,
 }
 
 impl Default for LogLimits {
     fn default() -> Self {
         let limiter = || Mutex::new(LogLimiter::new(LOG_INTERVAL_MS));
-        LogLimits { refused: limiter(), failed: limiter() }
+        LogLimits { refused: limiter(), failed: limiter(), busy: Mutex::new(LogLimiter::new(BUSY_LOG_INTERVAL_MS)) }
     }
 }
 

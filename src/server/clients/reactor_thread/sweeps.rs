@@ -2,10 +2,11 @@
 //! decides when that is; this module must not depend on connections.
 
 use super::EventLoop;
+use crate::os::threads::cpu_time;
 use crate::reactor::{CloseReason, Reactor};
 use crate::telemetry::metrics;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The time between two updates of the statistics and checks for silent connections.
 const STATISTICS_MS: i64 = 1_000;
@@ -25,7 +26,10 @@ impl EventLoop {
 
         loop {
             let work_before = self.sockets().reactor.work_done();
+            let cpu_before = cpu_time();
+            let began = Instant::now();
             tokio::time::sleep(interval).await;
+            self.record_load(cpu_time().saturating_sub(cpu_before), began.elapsed());
 
             let idle_until_ms = self.run(|sockets| {
                 sockets.step(None);
@@ -47,6 +51,17 @@ impl EventLoop {
         }
     }
 
+    fn record_load(&self, cpu: Duration, elapsed: Duration) {
+        let driver = &self.shared.driver;
+        driver.reactor_load.record(self.id, cpu, elapsed);
+
+        if let Some(advice) = driver.reactor_load.advice(driver.connections())
+            && self.shared.may_log(&self.shared.log_limits.busy).is_some()
+        {
+            tracing::warn!("this server {advice}");
+        }
+    }
+
     fn close_silent(&self, now_ms: i64) {
         let mut sockets = self.sockets();
         let mut silent = Vec::new();
@@ -64,6 +79,7 @@ impl EventLoop {
     async fn idle(&self, until_ms: i64) {
         let driver = &self.shared.driver;
         driver.mailboxes[self.id].set_idle_stats(Some(self.sockets().reactor.stats));
+        driver.reactor_load.set_idle(self.id);
         self.is_idle.set(true);
 
         let ended = self.idle_ended.notified();
