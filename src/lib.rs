@@ -95,7 +95,7 @@ pub use {
 #[doc(hidden)]
 pub use {
     commands::command_line::run as run_command_line, os::platform::raise_open_file_limit, os::systemd,
-    security::kerberos::fuzz_logins, telemetry::log_output,
+    os::threads::spawn as spawn_thread, security::kerberos::fuzz_logins, telemetry::log_output,
 };
 
 #[doc(hidden)]

@@ -2,7 +2,7 @@
 
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::server::{Server, ServerError};
-use oxkeeper::{log_output, raise_open_file_limit, systemd};
+use oxkeeper::{log_output, raise_open_file_limit, spawn_thread, systemd};
 use rustix::process::{Resource, getrlimit};
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -81,7 +81,13 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
     warn_of_file_size_limit();
     oxkeeper::signals::answer_quit();
     systemd::feed_watchdog();
-    let shutdown = Shutdown::watch();
+    let shutdown = match Shutdown::watch() {
+        Ok(shutdown) => shutdown,
+        Err(error) => {
+            log_output::report_fatal(&error);
+            return ExitCode::FAILURE;
+        }
+    };
     let config =
         if arguments.is_empty() { Config::embedded(system) } else { Config::from_arguments(arguments, system) };
     let config = match config {
@@ -126,10 +132,10 @@ struct Shutdown(Arc<Mutex<ShutdownState>>);
 impl Shutdown {
     /// Starts the signal thread. This must precede the server's start, because PID 1 of a container receives only the
     /// signals that it handles. Until the server runs there is nothing to flush, so a signal exits at once.
-    fn watch() -> Shutdown {
+    fn watch() -> std::io::Result<Shutdown> {
         let shutdown = Shutdown::default();
         let shared = shutdown.clone();
-        std::thread::spawn(move || {
+        spawn_thread("signals", move || {
             let Ok(code) = oxkeeper::signals::wait() else { return };
             let close = {
                 let mut state = shared.state();
@@ -144,16 +150,18 @@ impl Shutdown {
                 tracing::warn!("{why}: exiting now; unacknowledged writes may be missing after a restart");
                 log_output::exit(code.into())
             };
-            // At the limit on threads, the shutdown has no timeout.
-            let _ = std::thread::Builder::new().spawn(move || {
+            let timer = spawn_thread("shutdown", move || {
                 std::thread::sleep(SHUTDOWN_TIMEOUT);
                 end("shutdown timed out waiting for the disk");
             });
+            if let Err(error) = timer {
+                tracing::warn!(%error, "the shutdown has no timeout");
+            }
             if oxkeeper::signals::wait().is_ok() {
                 end("received a second signal during shutdown");
             }
-        });
-        shutdown
+        })?;
+        Ok(shutdown)
     }
 
     fn state(&self) -> MutexGuard<'_, ShutdownState> {

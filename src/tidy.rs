@@ -17,7 +17,8 @@ const RULES: &[(&str, &str)] = &[
     ("lineage", "wire"),
     ("policy::guard", "wire"),
     ("config", "wire policy::guard"),
-    ("os::platform", ""),
+    ("os::threads", ""),
+    ("os::platform", "os::threads"),
     ("os", "config"),
     ("policy::throttle", "wire"),
     ("disk::fs", "mutant wire config os::platform"),
@@ -39,7 +40,7 @@ const RULES: &[(&str, &str)] = &[
     ("telemetry::logging", "wire::printable telemetry::log_filter telemetry::log_output"),
     // JAAS files, keytabs and KDCs.
     ("security", "config os telemetry::admin"),
-    ("client", "wire config security"),
+    ("client", "wire config os::threads security"),
     ("consensus::zab", "mutant wire config disk"),
     ("consensus::election", "mutant wire config consensus::zab"),
     ("consensus::duplicate_id", ""),
@@ -63,7 +64,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     ("commands::terminal", "wire::printable"),
     ("commands::output_file", "os::platform disk"),
-    ("commands::bench", "wire config os::platform client"),
+    ("commands::bench", "wire config os::platform os::threads client"),
     ("commands::subtree", "wire client"),
     (
         "commands::cli",
@@ -74,13 +75,13 @@ const RULES: &[(&str, &str)] = &[
     ("commands::http", "os security::tls client survey commands::connect"),
     (
         "commands::top",
-        "wire survey commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
+        "wire os::threads survey commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
     ),
     ("commands::dev", "wire config os telemetry::log_output telemetry::logging server commands::cli"),
     (
         "commands::tools",
         "wire config disk telemetry::admin consensus::membership state server commands::terminal client security \
-         telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect os::platform",
+         telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect os::platform os::threads",
     ),
     (
         "commands::ensemble",
@@ -190,6 +191,14 @@ fn only_the_platform_module_depends_on_the_operating_system() {
         let words = ["target_os", "os::linux", "\"/proc", "\"/sys/", "process::nice"].into_iter();
         let found = words.filter(|word| module.text().contains(word));
         found.map(|word| format!("{}: {word} belongs in os::platform", module.file.display()))
+    }));
+}
+
+#[test]
+fn no_code_panics_at_the_limit_on_threads() {
+    assert_none(modules().iter().flat_map(|module| {
+        let found = ["thread::spawn(", "scope.spawn("].into_iter().filter(|call| module.text().contains(call));
+        found.map(|call| format!("{}: use os::threads instead of {call})", module.file.display()))
     }));
 }
 

@@ -213,8 +213,8 @@ impl Client {
 
     async fn log_in(&self, login: Login, timeout: Duration) -> Result<(), Error> {
         let address = self.address.ip();
-        let begun = tokio::task::spawn_blocking(move || login.begin(address)).await;
-        let (mut exchange, first) = begun.map_err(io::Error::from)??;
+        let begun = crate::os::threads::run("login", move || login.begin(address)).await;
+        let (mut exchange, first) = begun??;
         let mut next = Some(first);
         while let Some(token) = next {
             let request = SaslToken { token: Some(&token) };

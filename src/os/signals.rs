@@ -1,7 +1,8 @@
 //! Signal handling: the signals that stop the process, and SIGQUIT, which asks a JVM for a thread dump.
 //!
-//! Must not depend on any module but `platform`.
+//! Must not depend on any module but `platform` and `threads`.
 
+use super::threads;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -46,7 +47,9 @@ pub fn answer_quit() {
             Ok(())
         })
     };
-    std::thread::spawn(move || -> std::io::Result<()> { answer() });
+    if let Err(error) = threads::spawn("sigquit", move || -> std::io::Result<()> { answer() }) {
+        tracing::warn!(%error, "SIGQUIT will end this process");
+    }
 }
 
 fn runtime() -> std::io::Result<Runtime> {

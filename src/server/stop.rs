@@ -70,7 +70,7 @@ impl Resources {
             self.group.wait_until_cancelled();
             drop(self);
         };
-        std::thread::Builder::new().name("supervisor".into()).spawn(run).map_err(ServerError::system("thread"))
+        crate::os::threads::spawn("supervisor", run).map_err(ServerError::system("thread"))
     }
 
     pub fn release_after_failed_start(self) {

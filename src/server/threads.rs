@@ -188,7 +188,7 @@ fn spawn(name: String, changes_files: bool, work: impl FnOnce() + Send + 'static
         drop(running);
     };
 
-    let handle = std::thread::Builder::new().name(name).spawn(run).map_err(ServerError::system("thread"))?;
+    let handle = crate::os::threads::spawn(&name, run).map_err(ServerError::system("thread"))?;
     locked(&Group::current().threads).push(Thread { handle, changes_files });
     Ok(Completion(completion))
 }

@@ -2,6 +2,7 @@
 
 use super::args::Args;
 use super::engine::Plan;
+use crate::os::threads;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ impl Progress {
         bar.set_style(ProgressStyle::with_template(template).expect("the template is a constant that parses"));
         bar.set_prefix(name.to_owned());
         let (plan, stopped) = (plan.clone(), Arc::clone(&stop));
-        let thread = std::thread::spawn(move || {
+        let thread = threads::spawn("progress", move || {
             let mut before = 0;
             while !stopped.load(Ordering::Relaxed) {
                 std::thread::sleep(REFRESH);
@@ -45,7 +46,7 @@ impl Progress {
             }
             bar.finish_and_clear();
         });
-        Progress { stop, thread: Some(thread) }
+        Progress { stop, thread: thread.ok() }
     }
 }
 

@@ -13,6 +13,7 @@ use super::storm::{self, Storm};
 use super::watch::{Fanout, WatchKind};
 use super::workloads::{FILL_DIRECTORY, Fill, Keyed, KeyedKind, Listing, Nodes, NodesKind, Random};
 use crate::client::{Client, Error, Login, Options};
+use crate::os::threads;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -223,9 +224,9 @@ fn measure(kind: Kind, args: &Args, target: &Target) -> Result<Report, Error> {
         .into_iter()
         .map(|(engine, mut workload)| {
             let plan = plan.clone();
-            std::thread::spawn(move || engine.run(&mut workload, &plan))
+            threads::spawn("generator", move || engine.run(&mut workload, &plan))
         })
-        .collect();
+        .collect::<io::Result<_>>()?;
     let sampler = Samples::watch(&args.pid, &plan)?;
     let mut outcome = Outcome::new(classes.len());
     for thread in running {
@@ -260,7 +261,7 @@ fn connect(args: &Args, target: &Target) -> Result<Report, Error> {
     let (outcome, samples) = std::thread::scope(|scope| {
         let cycle =
             || Ok(Storm::new(&target.addresses, &target.options, args.sessions as usize, false, &plan)?.cycle());
-        let storm = scope.spawn(cycle);
+        let storm = threads::spawn_scoped(scope, "generator", cycle)?;
         let sampler = Samples::watch(&args.pid, &plan)?;
         let outcome: io::Result<Outcome> = storm.join().expect("generator threads do not panic");
         Ok::<_, io::Error>((outcome?, sampler.finish()?))
@@ -321,8 +322,8 @@ fn snapshot(args: &Args, target: &Target) -> Result<Report, Error> {
     let classes = [READS, WRITES, &[Class::auxiliary("set")]].concat();
     let bar = Progress::start(&Kind::Snapshot.name(), args, &plan, None);
     let (mut outcome, written, samples) = std::thread::scope(|scope| {
-        let reader = scope.spawn(|| readers.run(&mut reads, &plan));
-        let writer = scope.spawn(|| writer.run(&mut writes, &write_plan));
+        let reader = threads::spawn_scoped(scope, "generator", || readers.run(&mut reads, &plan))?;
+        let writer = threads::spawn_scoped(scope, "generator", || writer.run(&mut writes, &write_plan))?;
         let sampler = Samples::watch(&args.pid, &plan)?;
         let read = reader.join().expect("generator threads do not panic");
         let written = writer.join().expect("generator threads do not panic");

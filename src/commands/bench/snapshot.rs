@@ -6,6 +6,7 @@ use super::connection::Tag;
 use super::engine::Workload;
 use super::stats::Class;
 use super::workloads::Keyed;
+use crate::os::threads;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -78,7 +79,7 @@ impl SnapshotMonitor {
             thread: None,
         };
         let (during, stop) = (Arc::clone(&monitor.during), Arc::clone(&monitor.stop));
-        monitor.thread = Some(std::thread::spawn(move || {
+        monitor.thread = Some(threads::spawn("snapshots", move || {
             let mut grew: Option<Instant> = None;
             while !stop.load(Ordering::Relaxed) {
                 std::thread::sleep(POLL_INTERVAL);
@@ -95,7 +96,7 @@ impl SnapshotMonitor {
                 during.store(grew.is_some(), Ordering::Relaxed);
                 sizes = now;
             }
-        }));
+        })?);
         Ok(monitor)
     }
 

@@ -5,6 +5,7 @@
 use super::error::Failure;
 use super::watches::{Received, Watches, event_name, lists};
 use crate::client::{self, Client, Error, Events, Login, Options, addresses};
+use crate::os::threads;
 use crate::security::tls::Dialler;
 use crate::wire::proto::ErrorCode;
 use rand::RngExt;
@@ -125,7 +126,9 @@ pub struct Session {
 
 /// The runtime that all sessions of a shell share. Its one worker thread serves the connection.
 pub fn runtime() -> std::io::Result<Arc<Runtime>> {
-    Builder::new_multi_thread().worker_threads(1).max_blocking_threads(2).enable_all().build().map(Arc::new)
+    // tokio panics if it cannot start the worker, so a trial comes first.
+    let _ = threads::spawn("connection", || ())?.join();
+    Builder::new_multi_thread().worker_threads(1).enable_all().build().map(Arc::new)
 }
 
 impl Session {
@@ -480,5 +483,5 @@ impl Shared {
 
 async fn resolve(server: &str) -> std::io::Result<Vec<SocketAddr>> {
     let server = server.to_owned();
-    tokio::task::spawn_blocking(move || addresses(&server)).await.unwrap_or_else(|error| Err(error.into()))
+    threads::run("look-up", move || addresses(&server)).await?
 }

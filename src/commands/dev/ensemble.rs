@@ -1,5 +1,6 @@
 //! Supervises the member processes: starts, monitors, restarts and stops them.
 
+use crate::os::threads;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -56,9 +57,10 @@ impl Ensemble {
         let program = std::env::current_exe().map_err(|error| system("cannot locate the oxkeeper binary", error))?;
         let (sender, events) = channel();
         let signals = sender.clone();
-        std::thread::spawn(move || {
+        threads::spawn("signals", move || {
             while crate::os::signals::wait().is_ok_and(|code| signals.send(Event::Signal(code)).is_ok()) {}
-        });
+        })
+        .map_err(|error| system("cannot handle signals", error))?;
         let slots = plan.members.iter().cloned();
         let slots = slots.map(|layout| Slot { layout, process: None, restart_at: None, role: None }).collect();
         let (restart, verbose) = (args.restart, args.verbose);
@@ -76,12 +78,14 @@ impl Ensemble {
         let text = format!("starting {} members in {}", ensemble.slots.len(), ensemble.plan.dir.display());
         ensemble.console.print_event("starting", &text, &[("directory", json!(ensemble.plan.dir.to_string_lossy()))]);
         for at in 0..ensemble.slots.len() {
-            if let Err(error) = ensemble.start_member(at) {
+            let Layout { id, port, .. } = ensemble.slots[at].layout;
+            let sender = sender.clone();
+            let report = move |role| sender.send(Event::Role(id, role)).is_ok();
+
+            if let Err(error) = ensemble.start_member(at).and_then(|()| member::watch(port, report)) {
                 ensemble.stop(0);
                 return Err(system("cannot start a member", error));
             }
-            let (id, sender) = (ensemble.slots[at].layout.id, sender.clone());
-            member::watch(ensemble.slots[at].layout.port, move |role| sender.send(Event::Role(id, role)).is_ok());
         }
         Ok(ensemble)
     }

@@ -1,5 +1,6 @@
 //! The process of one member: starts it, forwards its log and polls its role.
 
+use crate::os::threads;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
@@ -36,13 +37,13 @@ impl Member {
         if !verbose {
             command.env("OXKEEPER_LOG", "warn");
         }
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        if let Some(out) = child.stdout.take() {
-            forward_output(layout.id, out, console.clone());
-        }
-        if let Some(err) = child.stderr.take() {
-            forward_output(layout.id, err, console.clone());
-        }
+
+        // The threads start first, so that their failure leaves no process behind.
+        let forwarded = || {
+            let (reader, writer) = io::pipe()?;
+            forward_output(layout.id, reader, console.clone()).map(|()| writer)
+        };
+        let child = command.stdin(Stdio::null()).stdout(forwarded()?).stderr(forwarded()?).spawn()?;
         Ok(Member { child })
     }
 
@@ -76,21 +77,22 @@ pub fn describe_exit(status: ExitStatus) -> String {
 }
 
 /// Starts a thread that copies a member's output to the console.
-fn forward_output(id: u8, stream: impl Read + Send + 'static, console: Arc<Console>) {
-    std::thread::spawn(move || {
+fn forward_output(id: u8, stream: impl Read + Send + 'static, console: Arc<Console>) -> io::Result<()> {
+    threads::spawn("output", move || {
         let mut reader = BufReader::new(stream);
         let mut line = Vec::new();
         while reader.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line).is_ok_and(|bytes| bytes > 0) {
             console.member(id, String::from_utf8_lossy(&line).trim_end());
             line.clear();
         }
-    });
+    })
+    .map(drop)
 }
 
 /// Starts a thread that polls the role of the server on `port`. It passes each change to the callback, until that
 /// returns false.
-pub fn watch(port: u16, on_change: impl Fn(Option<String>) -> bool + Send + 'static) {
-    std::thread::spawn(move || {
+pub fn watch(port: u16, on_change: impl Fn(Option<String>) -> bool + Send + 'static) -> io::Result<()> {
+    threads::spawn("role", move || {
         let mut last = None;
         loop {
             let role = role(port);
@@ -102,7 +104,8 @@ pub fn watch(port: u16, on_change: impl Fn(Option<String>) -> bool + Send + 'sta
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-    });
+    })
+    .map(drop)
 }
 
 /// The `Mode:` line of `srvr`; `None` while the server is not serving.

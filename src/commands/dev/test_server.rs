@@ -1,5 +1,6 @@
 //! `oxkeeper test-server`: a standalone server for one test run, in this process.
 
+use crate::os::threads;
 use std::fs::{File, Permissions};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -62,7 +63,7 @@ fn serve(args: &Args) -> Result<u8, StartError> {
     watch_parent(args.parent.unwrap_or_else(parent_id), end.clone())?;
     let signalled = end.clone();
     let signal = signals::listen().map_err(|error| StartError::new(format!("cannot handle signals: {error}")))?;
-    std::thread::spawn(move || signalled.send(signal()));
+    threads::spawn("signals", move || signalled.send(signal())).map_err(|error| StartError::new(error.to_string()))?;
     let unwritable = |error| StartError::new(format!("cannot write to standard output: {error}"));
     let output = take_stdout().map_err(unwritable)?;
     logging::log_with_default_filter("warn");
@@ -77,14 +78,15 @@ fn serve(args: &Args) -> Result<u8, StartError> {
     let announced = announce(output, &server, &config, args.json).map_err(unwritable);
     let close = server.closer();
     let (running, stopped) = channel::<()>();
-    std::thread::spawn(move || {
+    let waiting = threads::spawn("server", move || {
         if let Err(error) = server.wait_for_result() {
             tracing::error!(%error, "fatal error, exiting");
         }
         drop(running);
         end.send(1)
-    });
-    let code = announced.map(|()| exit_codes.recv().unwrap_or(1));
+    })
+    .map_err(|error| StartError::new(error.to_string()));
+    let code = waiting.and(announced).map(|()| exit_codes.recv().unwrap_or(1));
     // A running server would write its files again when they disappear.
     close();
     let _ = stopped.recv_timeout(STOP_TIMEOUT);
@@ -102,12 +104,13 @@ fn watch_parent(pid: u32, end: Sender<u8>) -> Result<(), StartError> {
     if !is_running() {
         return Err(StartError::new(format!("process {pid} is not running; --parent must name one that is")));
     }
-    std::thread::spawn(move || {
+    threads::spawn("parent", move || {
         while is_running() {
             std::thread::sleep(PARENT_POLL_INTERVAL);
         }
         end.send(0)
-    });
+    })
+    .map_err(|error| StartError::new(error.to_string()))?;
     Ok(())
 }
 

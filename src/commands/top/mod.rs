@@ -10,6 +10,7 @@ mod model;
 
 use crate::commands::cli::{Configuration, credentials, four_letter};
 use crate::commands::connect::server_list;
+use crate::os::threads;
 use crate::security::tls::Dialler;
 use crate::telemetry::admin::top::Top;
 use crate::telemetry::talkers::Measure;
@@ -177,8 +178,16 @@ impl Args {
     /// Polls all servers at the same time.
     fn sample(&self, models: &mut [Model]) {
         std::thread::scope(|scope| {
-            for model in models {
-                scope.spawn(move || record(self.fetch(model.server()), model));
+            let poll = |model: &Model| {
+                let server = model.server().to_owned();
+                threads::spawn_scoped(scope, "poll", move || self.fetch(&server))
+            };
+
+            for (thread, model) in Vec::from_iter(models.iter().map(poll)).into_iter().zip(models) {
+                match thread {
+                    Ok(thread) => record(thread.join().expect("polling does not panic"), model),
+                    Err(error) => model.failed(error.to_string()),
+                }
             }
         });
     }
@@ -237,12 +246,12 @@ fn watch(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
     let (to, inputs) = channel();
     std::thread::scope(|scope| {
         let (keys, (stop_keys, stopped_keys)) = (to.clone(), channel::<()>());
-        scope.spawn(move || read_keys(&keys, &stopped_keys));
+        threads::spawn_scoped(scope, "keys", move || read_keys(&keys, &stopped_keys))?;
         let mut stops = vec![stop_keys];
         // One thread for each server, so that a server that hangs does not delay the others.
         for index in 0..models.len() {
             let (samples, (stop, stopped)) = (to.clone(), channel());
-            scope.spawn(move || poll_server(args, index, &samples, &stopped));
+            threads::spawn_scoped(scope, "poll", move || poll_server(args, index, &samples, &stopped))?;
             stops.push(stop);
         }
         let mut terminal = ratatui::try_init()

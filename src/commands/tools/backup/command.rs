@@ -1,5 +1,6 @@
 //! `oxkeeper backup`: creates a backup or continues one, and with `--follow` keeps copying new transactions.
 
+use crate::os::threads;
 use std::io::Write;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -490,7 +491,7 @@ fn on_signal() -> Result<Arc<AtomicBool>, Failure> {
     };
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = stop.clone();
-    std::thread::spawn(move || {
+    threads::spawn("signals", move || {
         runtime.block_on(async {
             tokio::select! {
                 _ = terminate.recv() => {}
@@ -498,6 +499,7 @@ fn on_signal() -> Result<Arc<AtomicBool>, Failure> {
             }
         });
         stopped.store(true, Ordering::Relaxed);
-    });
+    })
+    .map_err(failed)?;
     Ok(stop)
 }

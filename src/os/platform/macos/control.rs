@@ -1,5 +1,6 @@
 //! The signals, priorities, users and limits of this process.
 
+use crate::os::threads;
 use rustix::process::{Rlimit, Signal, getpid, kill_process};
 use std::io;
 use std::path::PathBuf;
@@ -23,12 +24,15 @@ pub fn set_thread_user(_user: u32, _groups: &[u32]) -> io::Result<()> {
 }
 
 pub fn terminate_with_parent(parent: u32) {
-    std::thread::spawn(move || {
+    let watching = threads::spawn("parent", move || {
         while std::os::unix::process::parent_id() == parent {
             std::thread::sleep(PARENT_POLL_INTERVAL);
         }
         kill_process(getpid(), Signal::TERM)
     });
+    if let Err(error) = watching {
+        tracing::warn!(%error, "this process will outlive its parent");
+    }
 }
 
 pub fn open_files_max(limit: Rlimit) -> Option<u64> {
