@@ -94,8 +94,9 @@ pub use {
 #[cfg(not(simulator_only))]
 #[doc(hidden)]
 pub use {
-    commands::command_line::run as run_command_line, os::platform::raise_open_file_limit, os::systemd,
-    os::threads::spawn as spawn_thread, security::kerberos::fuzz_logins, telemetry::log_output,
+    commands::command_line::run as run_command_line, os::memory::keep_releasing_freed,
+    os::platform::raise_open_file_limit, os::systemd, os::threads::spawn as spawn_thread,
+    security::kerberos::fuzz_logins, telemetry::log_output,
 };
 
 #[doc(hidden)]

@@ -11,7 +11,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// By default jemalloc has four arenas for each core, and each arena keeps freed memory for itself. The variable
+/// `_RJEM_MALLOC_CONF` overrides these options.
+#[expect(unsafe_code)]
+// SAFETY: jemalloc declares this weak symbol as a pointer to a C string, which is what this reference is.
+#[unsafe(export_name = "_rjem_malloc_conf")]
+#[used]
+static ALLOCATOR_OPTIONS: &[u8; 35] = b"narenas:4,max_background_threads:1\0";
+
 fn main() -> ExitCode {
+    #[cfg(target_env = "gnu")]
+    limit_system_arenas();
     ignore_system_openssl_config();
     ignore_file_size_signal();
     match utf8_arguments(std::env::args_os()) {
@@ -20,6 +30,16 @@ fn main() -> ExitCode {
             log_output::print_error(&why);
             ExitCode::from(2)
         }
+    }
+}
+
+/// OpenSSL and name lookups use glibc's allocator, which has up to eight arenas for each core.
+#[cfg(target_env = "gnu")]
+#[expect(unsafe_code)]
+fn limit_system_arenas() {
+    if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+        // SAFETY: the call takes no pointer, and no other thread runs yet.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, 8) };
     }
 }
 
@@ -80,6 +100,7 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
     raise_open_file_limit();
     warn_of_file_size_limit();
     oxkeeper::signals::answer_quit();
+    oxkeeper::keep_releasing_freed();
     systemd::feed_watchdog();
     let shutdown = match Shutdown::watch() {
         Ok(shutdown) => shutdown,
@@ -191,6 +212,11 @@ mod tests {
         setrlimit(Resource::Nofile, Rlimit { current: lower, ..limit }).unwrap();
         raise_open_file_limit();
         assert_eq!(getrlimit(Resource::Nofile).current, limit.maximum);
+    }
+
+    #[test]
+    fn the_allocator_has_four_arenas_on_any_host() {
+        assert_eq!(tikv_jemalloc_ctl::opt::narenas::read().unwrap(), 4);
     }
 
     #[test]

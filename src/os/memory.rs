@@ -1,7 +1,29 @@
 //! Control of the allocator. It has no effect in a program that embeds the server and uses another one.
 
 use std::sync::Mutex;
-use tikv_jemalloc_ctl::{Access, Name, arenas};
+use std::time::Duration;
+use tikv_jemalloc_ctl::{Access, Name, arenas, background_thread};
+
+/// The time over which jemalloc itself returns freed pages.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Keeps returning freed memory to the kernel. By itself, jemalloc does so only during allocations.
+pub fn keep_releasing_freed() {
+    // jemalloc has no background thread with musl or on macOS.
+    if background_thread::write(true).is_ok() {
+        return;
+    }
+
+    let release = || {
+        loop {
+            std::thread::sleep(RELEASE_INTERVAL);
+            release_freed();
+        }
+    };
+    if let Err(error) = super::threads::spawn::<()>("allocator", release) {
+        tracing::warn!(%error, "an idle server will keep the memory that it has freed");
+    }
+}
 
 /// Returns freed memory to the kernel. Otherwise it stays for a while in the arena of the thread that allocated it,
 /// where a thread with another arena cannot use it.

@@ -15,7 +15,7 @@ use crate::state::tree::Tree;
 use hashbrown::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tikv_jemalloc_ctl::{background_thread, epoch, stats};
+use tikv_jemalloc_ctl::{epoch, stats};
 
 /// The time between two measurements. Clients can exceed a budget by as much as they write in this time.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -70,11 +70,6 @@ impl Meter {
                 let key = shortage.key();
                 tracing::warn!(key, "cannot measure the usage that this setting limits; the limit is not enforced");
             }
-        }
-
-        // jemalloc returns free pages gradually. Without its background thread, it does so only during allocations.
-        if let Err(error) = background_thread::write(true) {
-            tracing::debug!(%error, "cannot start the allocator's background thread");
         }
     }
 
