@@ -15,7 +15,7 @@ use super::driver::Driver;
 use super::net::endpoint::Endpoint;
 use super::net::limits::Connections;
 use super::net::port_moves::Moves;
-use super::threads::{Group, disk_thread, task_thread};
+use super::threads::{Group, disk_thread};
 use super::{ServerError, provider_of, thread};
 use crate::config::Config;
 use crate::policy::guard::{Budget, PrefixRates};
@@ -86,7 +86,7 @@ impl Ports {
         });
         if let Some((_, port, handshakes)) = self.secure {
             driver.live.register(&handshakes.stores);
-            task_thread("tls", handshakes.run(shared.clone()))?;
+            handshakes.start(shared.clone())?;
             if config.reconfig_enabled {
                 let runner = runner.clone();
                 let follow = move || port.follow(&secure_moves, |address| runner.set_secure_client_address(address));

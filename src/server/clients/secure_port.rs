@@ -1,5 +1,5 @@
-//! TLS handshakes for `secureClientPort`, and for the plaintext port with `client.portUnification`. One thread runs all
-//! handshakes, and hands each established connection to a reactor.
+//! TLS handshakes for `secureClientPort`, and for the plaintext port with `client.portUnification`. One thread accepts
+//! the connections, and passes them in turn to a few workers. These hand each established connection to a reactor.
 
 use super::client_port::{ClientPort, Listeners};
 use super::over_limit;
@@ -7,37 +7,39 @@ use super::reactor_thread::ReactorShared;
 use crate::config::Config;
 use crate::reactor::CloseReason;
 use crate::security::tls::{Flaw, HANDSHAKE, Rules, Settings, check_peer, explain};
-use crate::server::ServerError;
 use crate::server::driver::Arrival;
 use crate::server::net::limits::{Admitted, Connections};
 use crate::server::net::named_port::NamedPort;
 use crate::server::threads::blocking;
 use crate::server::tls::{PortStores, TlsSession, accept_handshake};
+use crate::server::{ServerError, task_thread};
 use crate::telemetry::metrics;
 use rustls::ServerConfig;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most threads that compute handshakes. A smaller host has one for each core.
+const WORKERS_MAX: usize = 8;
 
-/// A connection to the unified port whose protocol, TLS or plaintext, is not known yet.
-type UnifiedConnection = (std::net::TcpStream, SocketAddr, Admitted);
+/// A connection on its way to another thread. The limits on connections bound their number.
+type Accepted = (std::net::TcpStream, SocketAddr, Admitted);
 
 /// A handle to the handshake thread.
 pub struct SecurePort {
     /// The address of `secureClientPort`, if it is set.
     pub address: Option<SocketAddr>,
-    unified: UnboundedSender<UnifiedConnection>,
+    unified: UnboundedSender<Accepted>,
 }
 
 impl SecurePort {
-    /// Binds the configured port. Returns `None` if TLS is not configured. [`HandshakeThread::run`] accepts the
+    /// Binds the configured port. Returns `None` if TLS is not configured. [`HandshakeThread::start`] accepts the
     /// connections.
     pub fn open(config: &Config) -> Result<Option<(Arc<SecurePort>, ClientPort, HandshakeThread)>, ServerError> {
         let Some(stores) = first_stores(config)? else { return Ok(None) };
@@ -75,13 +77,16 @@ pub struct HandshakeThread {
     config: Config,
     pub(super) stores: Arc<PortStores>,
     listeners: Listeners,
-    incoming: UnboundedReceiver<UnifiedConnection>,
+    incoming: UnboundedReceiver<Accepted>,
 }
 
 /// The state and settings that all handshakes share.
 struct Shared {
     reactors: Arc<ReactorShared>,
     stores: Arc<PortStores>,
+    workers: Vec<UnboundedSender<Accepted>>,
+    /// Only the accepting thread uses it.
+    next_worker: AtomicUsize,
     /// `netty.server.outstandingHandshake.limit`.
     handshakes_max: usize,
     /// `netty.server.earlyDropSecureConnectionHandshakes`.
@@ -104,11 +109,15 @@ fn handshake_timeout(permit: &Admitted) -> Duration {
 }
 
 impl HandshakeThread {
-    /// Runs handshakes until the future is dropped.
-    pub async fn run(mut self, reactors: Arc<ReactorShared>) {
+    /// Starts the workers and the accepting thread.
+    pub fn start(self, reactors: Arc<ReactorShared>) -> Result<(), ServerError> {
+        let count = crate::os::threads::cores().min(WORKERS_MAX);
+        let (workers, queues): (_, Vec<_>) = (0..count).map(|_| unbounded_channel()).unzip();
         let shared = Arc::new(Shared {
             reactors,
             stores: self.stores.clone(),
+            workers,
+            next_worker: AtomicUsize::new(0),
             handshakes_max: handshakes_max(self.config.netty_outstanding_handshake_limit),
             early_drop: self.config.netty_early_drop_secure_connection_handshakes,
             checks_revocation: self.config.ssl_crl || self.config.ssl_ocsp,
@@ -116,22 +125,47 @@ impl HandshakeThread {
             reverse_dns: self.config.ssl_allow_reverse_dns_lookup,
         });
 
+        for (id, queue) in queues.into_iter().enumerate() {
+            task_thread(&format!("tls-{id}"), shared.clone().serve_each(queue, Shared::secure))?;
+        }
+        task_thread("tls", self.run(shared))
+    }
+
+    async fn run(self, shared: Arc<Shared>) {
         tokio::spawn(shared.clone().listen(self.listeners, Connections::of_port(true)));
         // The stores are always reloaded, because Apache ZooKeeper reads them for each connection
         // (`NettyServerCnxnFactory.initSSL`).
         tokio::spawn(self.stores.watch());
-        while let Some((socket, peer, permit)) = self.incoming.recv().await {
-            match socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket)) {
-                Ok(socket) => drop(tokio::spawn(shared.clone().detect_tls(socket, peer, permit))),
-                Err(error) => shared.reactors.socket_failed(peer, &error),
-            }
-        }
+        shared.serve_each(self.incoming, Shared::detect_tls).await;
         // Without port unification the channel closes, but the tasks of the secure port must keep running.
         std::future::pending().await
     }
 }
 
 impl Shared {
+    /// Starts a task on this thread for each connection of the queue.
+    async fn serve_each<Task: Future<Output = ()> + Send + 'static>(
+        self: Arc<Self>,
+        mut queue: UnboundedReceiver<Accepted>,
+        serve: fn(Arc<Self>, TcpStream, SocketAddr, Admitted) -> Task,
+    ) {
+        while let Some((socket, peer, permit)) = queue.recv().await {
+            match TcpStream::from_std(socket) {
+                Ok(socket) => drop(tokio::spawn(serve(self.clone(), socket, peer, permit))),
+                Err(error) => self.reactors.socket_failed(peer, &error),
+            }
+        }
+    }
+
+    fn pass_to_worker(&self, socket: TcpStream, peer: SocketAddr, permit: Admitted) {
+        let worker = &self.workers[self.next_worker.fetch_add(1, Ordering::Relaxed) % self.workers.len()];
+        match socket.into_std() {
+            // The worker ends with the server.
+            Ok(socket) => drop(worker.send((socket, peer, permit))),
+            Err(error) => self.reactors.socket_failed(peer, &error),
+        }
+    }
+
     /// Accepts on the most recent listener. A reconfiguration may replace or close it.
     async fn listen(self: Arc<Self>, mut listeners: Listeners, limits: Connections) {
         let mut current = None;
@@ -149,7 +183,7 @@ impl Shared {
             match listener.accept().await {
                 Ok((socket, peer)) => {
                     if let Some(permit) = self.reactors.admit(limits, &socket, peer) {
-                        tokio::spawn(self.clone().secure(socket, peer, permit));
+                        self.pass_to_worker(socket, peer, permit);
                     }
                 }
                 Err(error) => self.reactors.accept_failed(error).await,
@@ -160,7 +194,7 @@ impl Shared {
     async fn detect_tls(self: Arc<Self>, socket: TcpStream, peer: SocketAddr, permit: Admitted) {
         let mut first = [0];
         match tokio::time::timeout(handshake_timeout(&permit), socket.peek(&mut first)).await {
-            Ok(Ok(1)) if first[0] == HANDSHAKE => self.secure(socket, peer, permit).await,
+            Ok(Ok(1)) if first[0] == HANDSHAKE => self.pass_to_worker(socket, peer, permit),
             Ok(Ok(1)) => self.hand_over(socket, peer, permit, None),
             _ if permit.is_spare() => self.reactors.reject(&socket, peer),
             Err(_) => self.reactors.report_close(CloseReason::IdleTimeout, peer),

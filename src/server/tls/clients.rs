@@ -1,12 +1,13 @@
 //! TLS on a client connection: the handshake, and encryption over a non-blocking socket. Must not depend on a listener
 //! or a reactor.
 
-use crate::security::tls::rfc2253;
+use crate::security::tls::{HANDSHAKE, rfc2253};
 use crate::server::threads::blocking;
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustls::pki_types::CertificateDer;
 use rustls::{ServerConfig, ServerConnection};
 use std::io::{self, IoSlice, Read, Write};
+use std::mem::MaybeUninit;
 use std::sync::Arc;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -82,6 +83,20 @@ struct Records<'a> {
     head: Vec<u8>,
     /// Unread payload bytes of the current record.
     left: usize,
+    /// All records so far are unencrypted handshake messages: no alert, and nothing that a request could follow.
+    is_opening: bool,
+}
+
+impl Records<'_> {
+    /// Whether a complete message has been read from a client that will not see the answer. `was_closed` is what the
+    /// runtime knows, which may be many handshakes old.
+    fn has_client_left(&self, was_closed: bool) -> bool {
+        let is_closed = || match socket2::SockRef::from(self.stream).peek(&mut [MaybeUninit::uninit()]) {
+            Ok(count) => count == 0,
+            Err(error) => error.kind() == io::ErrorKind::ConnectionReset,
+        };
+        self.is_opening && self.left == 0 && self.head.is_empty() && (was_closed || is_closed())
+    }
 }
 
 impl Read for Records<'_> {
@@ -94,7 +109,8 @@ impl Read for Records<'_> {
             return Ok(count);
         }
         self.head.extend_from_slice(&buffer[..count]);
-        if let [_, _, _, high, low] = self.head[..] {
+        if let [kind, _, _, high, low] = self.head[..] {
+            self.is_opening &= kind == HANDSHAKE;
             self.left = usize::from(high) << 8 | usize::from(low);
             self.head.clear();
         }
@@ -205,7 +221,7 @@ pub async fn accept_handshake(
 ) -> io::Result<TlsSession> {
     let invalid = |error: rustls::Error| io::Error::new(io::ErrorKind::InvalidData, error);
     let mut connection = Box::new(ServerConnection::new(context).map_err(invalid)?);
-    let mut records = Records { stream: socket, head: Vec::with_capacity(RECORD_HEAD), left: 0 };
+    let mut records = Records { stream: socket, head: Vec::with_capacity(RECORD_HEAD), left: 0, is_opening: true };
     loop {
         // Write even after the client's last handshake message: a TLS 1.2 client waits for the server's Finished.
         while connection.wants_write() {
@@ -218,9 +234,10 @@ pub async fn accept_handshake(
         if !connection.is_handshaking() {
             break;
         }
-        socket.readable().await?;
+        let ready = socket.ready(Interest::READABLE).await?;
         match connection.read_tls(&mut records) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(_) if records.has_client_left(ready.is_read_closed()) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
             Err(error) => return Err(error),
