@@ -13,13 +13,13 @@ const STALL_MS: i64 = 100;
 const BACKLOG_MAX_MS: i64 = 1_000;
 const NEVER: i64 = i64::MAX;
 
-/// Shared by a driver's threads. All times are monotonic. Most fields use relaxed atomics: a value that is read a moment
-/// late only moves a timeout by that moment.
+/// Shared by a driver's threads. All times are monotonic. One thread at a time may change it, which the core's lock
+/// ensures. A reactor reads it without that lock.
 #[derive(Debug)]
 pub struct Stall {
-    /// When the current wait for the log began. Its reset releases the record of that wait to [`Stall::now`].
+    /// When the current wait for the log began. Each change releases the record of the last wait to [`Stall::now`].
     waiting_since_ms: AtomicI64,
-    /// The last stall: its start, its length, its end, and when its backlog has been read.
+    /// The last stall: its start, its length, its end, and when its backlog has been read. `until_ms` releases the others.
     began_ms: AtomicI64,
     length_ms: AtomicI64,
     ended_ms: AtomicI64,
@@ -39,7 +39,7 @@ impl Default for Stall {
 impl Stall {
     /// The one thread that reads from the leader begins to wait for the log.
     pub fn begins(&self, now_ms: i64) {
-        self.waiting_since_ms.store(now_ms, Relaxed);
+        self.waiting_since_ms.store(now_ms, Release);
     }
 
     /// It has finished.
@@ -70,7 +70,7 @@ impl Stall {
         let now_ms = us / 1_000;
         let (read_until_ms, stalled_ms) = match self.current(now_ms) {
             Some(since_ms) => (self.unread_since(since_ms), now_ms - since_ms),
-            None if now_ms < self.until_ms.load(Relaxed) => {
+            None if now_ms < self.until_ms.load(Acquire) => {
                 (self.unread_ms.load(Relaxed), self.length_ms.load(Relaxed))
             }
             None => (now_ms, 0),
@@ -99,7 +99,7 @@ impl Stall {
         self.began_ms.store(began_ms, Relaxed);
         self.length_ms.store(length_ms, Relaxed);
         self.ended_ms.store(now_ms, Relaxed);
-        self.until_ms.store(now_ms + backlog_ms, Relaxed);
+        self.until_ms.store(now_ms + backlog_ms, Release);
     }
 }
 

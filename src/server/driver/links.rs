@@ -83,8 +83,7 @@ impl State {
 impl Driver {
     /// Waits until the core wants packets.
     fn wait_for_core(&self, is_stall: bool) {
-        let wait = || drop(self.wait_until(State::wants_packets));
-        if is_stall { self.stalled(wait) } else { wait() }
+        if is_stall { self.stall_until(State::wants_packets) } else { drop(self.wait_until(State::wants_packets)) }
     }
 }
 

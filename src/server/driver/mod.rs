@@ -136,6 +136,8 @@ struct State {
     timer_ms: i64,
     /// Threads in [`Driver::wait_until`].
     waiters: usize,
+    /// Threads in [`Driver::stall_until`].
+    stalled_readers: usize,
     /// The core has stopped, or the log or a job has failed. The driver's threads then end.
     is_stopped: bool,
 }
@@ -191,6 +193,7 @@ impl Driver {
                 is_replacing_files: false,
                 timer_ms: i64::MIN,
                 waiters: 0,
+                stalled_readers: 0,
                 is_stopped: false,
             }),
             log_work: Condvar::new(),

@@ -129,11 +129,22 @@ impl Driver {
         self.group.fail(error);
     }
 
-    /// Runs work during which this thread reads no input, so that timeouts are suspended if it takes long.
-    pub(super) fn stalled(&self, work: impl FnOnce()) {
-        self.stall.begins(self.clock.now_ms());
-        work();
-        self.stall.ends(self.clock.now_ms());
+    /// Waits without reading input, so timeouts are suspended if that takes long. The reader of a former leader may
+    /// still be in here, and must not end the stall of its successor.
+    pub(super) fn stall_until(&self, condition: impl Fn(&State) -> bool) {
+        let began_ms = self.clock.now_ms();
+        let mut state = self.lock();
+        state.stalled_readers += 1;
+        if state.stalled_readers == 1 {
+            self.stall.begins(began_ms);
+        }
+        drop(state);
+
+        let mut state = self.wait_until(condition);
+        state.stalled_readers -= 1;
+        if state.stalled_readers == 0 {
+            self.stall.ends(self.clock.now_ms());
+        }
     }
 
     /// Takes the lock once a step has made `condition` true, or the server has stopped.
