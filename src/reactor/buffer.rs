@@ -60,9 +60,10 @@ impl Buffer {
     }
 
     /// The number of bytes that have not been consumed.
+    #[inline]
     pub fn len(&self) -> usize {
-        self.footprint() - self.consumed + self.front.as_ref().map_or(0, |front| front.body.len())
-            - self.front.as_ref().map_or(0, |front| front.consumed)
+        let front = self.front.as_ref().map_or(0, |front| front.len());
+        front + self.bytes.len() - self.consumed + self.shared.as_ref().map_or(0, |shared| shared.bytes)
     }
 
     /// The bytes in memory, including consumed ones that are not removed yet: less than twice the length. The body of
@@ -141,6 +142,13 @@ impl Buffer {
     /// Copies what is left of a shared reply into the buffer.
     #[inline]
     pub(super) fn unshare_reply(&mut self) {
+        if self.front.is_some() {
+            self.copy_reply();
+        }
+    }
+
+    #[cold]
+    fn copy_reply(&mut self) {
         if let Some(front) = self.front.take() {
             let [head, body] = front.parts();
             self.bytes = [head, body, &self.bytes].concat();

@@ -49,6 +49,12 @@ impl Reactor {
         self.admit_waiting(turn);
     }
 
+    /// Whether [`Reactor::process_deliveries`] has work even without a delivery.
+    #[inline]
+    pub(super) fn has_deferred_work(&self) -> bool {
+        !self.unblocked.is_empty() || self.needs_step()
+    }
+
     fn process_delivery(&mut self, tree: &Tree, delivery: Delivery, now_ms: i64, turn: &mut Turn) {
         let mut reasons = CloseReasons::new(&delivery.bytes);
         for item in delivery.items {

@@ -135,7 +135,8 @@ impl Reactor {
         turn: &mut Turn,
     ) {
         let is_late = crate::mutant::is(crate::mutant::Mutant::ReadsBeforeDelivered);
-        if !is_late {
+        let is_plain_input = input.is_some() && deliveries.is_empty() && !self.has_deferred_work();
+        if !is_late && !is_plain_input {
             self.process_deliveries(tree, std::mem::take(&mut deliveries), load, now_ms, turn);
         }
         match input {

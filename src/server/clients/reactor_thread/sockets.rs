@@ -263,6 +263,7 @@ impl Sockets {
         }
         let sent = self.reactor.write_output(number, |parts| match &mut slot.tls_session {
             Some(tls_session) => tls_session.send(&slot.stream, &mut parts.map(IoSlice::new)),
+            None if matches!(parts, [[], [], _]) => send(&slot.stream, &mut [IoSlice::new(parts[2])]),
             None => send(&slot.stream, &mut parts.map(IoSlice::new)),
         });
         let tls_blocked = sent.is_ok() && slot.tls_session.as_ref().is_some_and(TlsSession::is_blocked);
