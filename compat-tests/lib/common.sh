@@ -188,3 +188,9 @@ end_process() {
 # free_ports N: the first of N free ports in a row. They lie below the range that the kernel takes for outgoing
 # connections: else a client that tries to reconnect to a stopped server may be given that very port.
 free_ports() { python3 "$LIB/free_ports.py" "$1"; }
+
+# with_delays COMMAND: prints a command that runs a server with random scheduling delays. DELAY_ONE_IN=0 turns them off.
+with_delays() {
+    local library
+    library="$("$COMPAT/stress/partial/programs.sh" delays)" && echo "env LD_PRELOAD=$library${LD_PRELOAD:+:${LD_PRELOAD// /:}} $1"
+}

@@ -26,7 +26,8 @@ build=(cargo build --quiet --locked --manifest-path "$ROOT/Cargo.toml" --profile
 [ -n "${SERVER_CMD:-}" ] || build+=(--bin oxkeeper)
 [ -n "${CAMPAIGN_PROGRAM:-}" ] || "${build[@]}" || exit 1
 target="${CARGO_TARGET_DIR:-$ROOT/target}/$folder"
-args=(--server "${SERVER_CMD:-$target/oxkeeper server}")
+server="$(with_delays "${SERVER_CMD:-$target/oxkeeper server}")" || exit 1
+args=(--server "$server")
 case "$mode" in
     handover) args+=(--java "$LIB/java-server") ;;
     kill9) [ "${CAMPAIGN_NO_JAVA:-0}" = 1 ] || args+=(--java "$LIB/java-server") ;;

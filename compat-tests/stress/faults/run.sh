@@ -9,7 +9,8 @@ if [ -z "${SERVER_CMD:-}" ]; then
     cargo build --quiet --locked --manifest-path "$ROOT/Cargo.toml" --profile "$profile" --bin oxkeeper || exit 1
     SERVER_CMD="${CARGO_TARGET_DIR:-$ROOT/target}/$folder/oxkeeper server"
 fi
-args=(--server "$SERVER_CMD")
+server="$(with_delays "$SERVER_CMD")" || exit 1
+args=(--server "$server")
 # Members of Java are asked for by --mix.
 case " $* " in *java*) resolve zookeeper || exit 1; args+=(--java "$LIB/java-server") ;; esac
 case " $* " in *release*) release="$("$COMPAT/stress/partial/programs.sh" release)" || exit 1; args+=(--release "$release") ;; esac

@@ -49,9 +49,9 @@ case "$1" in
         library="$CACHE/wrong_clock-$(sha256sum <"$here/wrong_clock.c" | cut -c1-12).so"
         [ -f "$library" ] || cc -O2 -Wall -shared -fPIC -o "$library" "$here/wrong_clock.c"
         echo "env LD_PRELOAD=$library" ;;
-    cores)
-        library="$CACHE/cores-$(sha256sum <"$COMPAT/harness/cores.c" | cut -c1-12).so"
-        [ -f "$library" ] || cc -O2 -Wall -shared -fPIC -o "$library" "$COMPAT/harness/cores.c"
+    cores | delays)
+        library="$CACHE/$1-$(sha256sum <"$COMPAT/harness/$1.c" | cut -c1-12).so"
+        [ -f "$library" ] || cc -O2 -Wall -shared -fPIC -o "$library" "$COMPAT/harness/$1.c"
         echo "$library" ;;
     etcd)
         command -v etcd && exit
