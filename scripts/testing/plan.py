@@ -41,9 +41,10 @@ REST = [
     Step("fmt", ("toolchain",), load=0.2),
     Step("lint", ("install",), load=0.2),
     Step("deny", ("install",), load=0.2),
-    # These two often use only one core, so they run while scenarios can use the other.
+    # These often use only one core, so they run while scenarios can use the other.
     cargo("clippy", 1),
     cargo("doc", 1),
+    cargo("loom", 1),
     # The last step that uses Cargo must be able to use all cores.
     cargo("seeds"),
     scenario("kazoo", 0.2),
@@ -51,6 +52,7 @@ REST = [
     scenario("curator", 0.2),
     scenario("docs", 1),
     scenario("live-quick", 0.6),
+    scenario("cores", 1),
     scenario("image", 1),
     scenario("kafka-ensemble", 1),
     scenario("hostile", 1),

@@ -49,7 +49,7 @@ side_by_side() { scenarios --numprocesses="${ENSEMBLE_JOBS:-2}" --maxschedchunk=
 
 needs_build() { [ -z "$GIVEN_SERVER" ] || is_chosen 'differential|differential-long|kill9|campaigns'; }
 step_toolchain() {
-    if needs_build || is_chosen 'fmt|deny|rust|clippy|seeds|doc|semver|macos|package|formats|crate|docker|guest|upgrade|runbooks|saturation|embedded|simulation|fuzz'; then
+    if needs_build || is_chosen 'fmt|deny|rust|clippy|loom|seeds|doc|semver|macos|package|formats|crate|docker|guest|upgrade|runbooks|saturation|embedded|simulation|fuzz'; then
         need_rust || return 1
     fi
     if is_chosen 'fmt|clippy'; then need_rust_linters || return 1; fi
@@ -93,6 +93,7 @@ step_lint() {
 }
 # The output of the passed tests has the reasons for skips.
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast -- --show-output; }
+step_loom() { CARGO_TARGET_DIR="$TARGET" cargo run --locked --manifest-path compat-tests/stress/loom/Cargo.toml; }
 step_seeds() {
     scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mode mild --seeds 200 --threads "$(nproc)" &&
         scripts/simulate --mutants --quick && scripts/simulate --sequences 2
@@ -200,6 +201,7 @@ step_live() {
 }
 step_identity-quick() { only_oxkeeper; compat-tests/stress/identity/run --quick --only oxkeeper --jobs 3; }
 step_identity() { only_oxkeeper; compat-tests/stress/identity/run; }
+step_cores() { only_oxkeeper; scenarios features/cores_test.py; }
 step_large-site() { scenarios stress/large_site.py; }
 step_partial-failures() { side_by_side stress/partial '-k kafka or curator'; }
 step_upgrade() {

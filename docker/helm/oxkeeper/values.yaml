@@ -17,6 +17,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
+# No CPU limit is needed: on any node, at most four threads serve clients unless reactorThreads is set.
 resources:
   requests: {cpu: 250m, memory: 256Mi}
   limits: {memory: 2Gi}
