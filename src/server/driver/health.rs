@@ -1,6 +1,6 @@
 //! Reports the health of the core and of the driver's threads, for probes. Must not change any state.
 
-use super::Driver;
+use super::{Driver, State};
 use crate::member::{Contacts, Health};
 use crate::survey::Duplicate;
 
@@ -36,7 +36,15 @@ impl Driver {
 
     /// Waits for the core's lock.
     pub fn vitals(&self) -> Vitals {
-        let state = self.lock();
+        self.vitals_of(&self.lock())
+    }
+
+    /// `None` if another thread has the core's lock.
+    pub fn try_vitals(&self) -> Option<Vitals> {
+        self.state.try_lock().ok().map(|state| self.vitals_of(&state))
+    }
+
+    fn vitals_of(&self, state: &State) -> Vitals {
         Vitals {
             is_timer_on_time: state.is_stopped || state.timer_ms > self.clock.now_ms() - LATE_MS,
             waits_for_disk: state.member.is_blocked(),

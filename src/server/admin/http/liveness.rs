@@ -50,6 +50,12 @@ struct PendingChecks {
 impl PendingChecks {
     fn send(&mut self, driver: &Arc<Driver>) {
         self.core.get_or_insert_with(|| {
+            if let Some(vitals) = driver.try_vitals() {
+                let (sender, response) = oneshot::channel();
+                let _ = sender.send(vitals);
+                return response;
+            }
+
             let driver = driver.clone();
             blocking(move || driver.vitals())
         });
