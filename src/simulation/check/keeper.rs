@@ -80,6 +80,20 @@ impl History {
         Txn::Multi(records)
     }
 
+    /// Undoes the translation of the errors of a reconfiguration, which ClickHouse does not know.
+    pub fn with_stock_error(&self, reply: &[u8]) -> Vec<u8> {
+        let decode = |reply| ReplyHeader::decode(&mut Reader::unlimited(reply)).ok();
+        let told = decode(reply).expect("its client has read it");
+        let committed = self.committed.iter().rfind(|committed| committed.zxid.0 == told.zxid);
+        let stock = committed.and_then(|committed| decode(committed.reply.get(4..)?)).map_or(told.err, |it| it.err);
+
+        match (ErrorCode(stock), ErrorCode(told.err)) {
+            (ErrorCode::NEW_CONFIG_NO_QUORUM | ErrorCode::RECONFIG_IN_PROGRESS, ErrorCode::BAD_ARGUMENTS)
+            | (ErrorCode::RECONFIG_DISABLED, ErrorCode::UNIMPLEMENTED) => ReplyHeader { err: stock, ..told }.to_bytes(),
+            _ => reply.to_vec(),
+        }
+    }
+
     /// As [`History::acknowledge`]. A failure has the stock reply, and a success has one result for each operation.
     pub fn acknowledge_keeper(&mut self, session: SessionId, batch: &Batch, reply: &[u8], before: Zxid) {
         let header = ReplyHeader::decode(&mut Reader::unlimited(reply)).expect("its client has read it");

@@ -166,16 +166,24 @@ impl World {
             client.forget_session();
             client.disconnected();
         }
+
+        // ClickHouse lacks the code for this refusal.
+        let is_refusal = error == ErrorCode::EPHEMERAL_ON_LOCAL_SESSION
+            || error == ErrorCode::BAD_ARGUMENTS && self.plan.settings.keeper_extensions;
         match (write, error) {
             (Write::Undecodable, ErrorCode::MARSHALLING_ERROR) => self.reach(Situation::UnfitRequest),
             (Write::Undecodable, _) => self.client_fails(c, format_args!("an undecodable write gives {error:?}")),
             // A local session ends without a transaction.
             (Write::CloseSession, ErrorCode::OK) if is_local => {}
-            (_, ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) if sessions == Sessions::Local && write.is_ephemeral() => {
+            _ if is_refusal && sessions == Sessions::Local && write.is_ephemeral() => {
                 self.reach(Situation::LocalEphemeralRefused);
             }
             (_, ErrorCode::SESSION_EXPIRED) if is_local => self.client_fails(c, "its local session cannot write"),
             (Write::Keeper(batch), _) => self.history.acknowledge_keeper(session, batch, frame, pending.acknowledged),
+            (_, ErrorCode::BAD_ARGUMENTS | ErrorCode::UNIMPLEMENTED) if self.plan.settings.keeper_extensions => {
+                let stock = self.history.with_stock_error(frame);
+                self.history.acknowledge(session, pending.xid, &stock, pending.acknowledged);
+            }
             _ => self.history.acknowledge(session, pending.xid, frame, pending.acknowledged),
         }
     }
