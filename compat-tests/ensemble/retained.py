@@ -17,9 +17,9 @@ PLACES = ("before", "edge", "inside", "end")
 MISSED = 600
 
 
-def write(ensemble: Ensemble, name: str, count: int = 3) -> list[str]:
+def write(ensemble: Ensemble, name: str, count: int = 3, size: int = 0) -> list[str]:
     client = Client(ensemble.client(3), timeout_ms=10000, wait=20)
-    paths = [client.create(f"/{name}-{number}") for number in range(count)]
+    paths = [client.create(f"/{name}-{number}", bytes(size)) for number in range(count)]
     client.end()
 
     wait_for(lambda: all(ensemble.has_logged(n, paths[-1]) for n in ensemble.processes))
@@ -57,7 +57,8 @@ def leave_a_gap(ensemble: Ensemble, changes_epoch: bool) -> list[str]:
 
     paths += write(ensemble, "inside")
     save(ensemble, "inside")
-    paths += write(ensemble, "missed", MISSED)
+    # A leader sends a DIFF from its logs only if they are less than a third of its snapshot.
+    paths += write(ensemble, "missed", MISSED, size=3000)
     save(ensemble, "end")
     if changes_epoch:
         ensemble.kill(3)
@@ -75,7 +76,6 @@ def leave_a_gap(ensemble: Ensemble, changes_epoch: bool) -> list[str]:
 
 
 def lead_from_the_gap(ensemble: Ensemble, kind: str) -> None:
-    configure(ensemble, 1, "snapshotSizeFactor=1000")
     ensemble.kinds[1] = kind
     ensemble.start(1)
     start_java_at(ensemble, 3, PLACES[0])

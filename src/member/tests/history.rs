@@ -424,3 +424,19 @@ fn r4_a_leader_waits_only_for_absent_voters_that_are_a_quorum() {
         assert_eq!(connects(&mut world, 2, &peer(OURS, &[5])), leads);
     }
 }
+
+#[test]
+fn replaced_files_stay_ordinary_history_only_if_they_are_an_intact_prefix() {
+    for (counts, is_salvaged, stays) in [([5, 1], false, true), ([5, 1], true, false), ([4, 1], false, false)] {
+        let mut world = member(|state| state.is_salvaged = is_salvaged).start();
+        let mut chosen = Summary { choice: Some(true), ..peer(OURS, &counts) };
+        chosen.lineage = chosen.lineage.in_generation(OURS + 1);
+
+        stands(&mut world, 2, &chosen);
+        offers(&mut world, chosen);
+        keeps_only_copy(&mut world, written(OURS, &counts));
+
+        let is_set_aside = world.has_output(|it| matches!(it, Output::Job(Job::SetDataAside { prefix_of: None, .. })));
+        assert_eq!(is_set_aside, !stays, "{counts:?} {is_salvaged}");
+    }
+}

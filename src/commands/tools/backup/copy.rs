@@ -15,7 +15,7 @@ use crate::disk::{
     ACCEPT_DAMAGE, Decompress, Dirs, Disk, LogEnd, LogOptions, LogReader, LogWriter, ReadOptions, RealDisk,
     RecoverOptions, Restore, SnapshotName, StoreError, examine, read_snapshot,
 };
-use crate::os::platform;
+use crate::os::{memory, platform};
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
@@ -231,7 +231,10 @@ impl HistoryCopy {
     pub fn without_tree<T>(&mut self, work: impl FnOnce() -> T) -> Result<T, Failure> {
         let expected = self.replay.tree.digest();
         self.replay.tree = Tree::new(OWNERS, true);
+        memory::release_freed();
+
         let result = work();
+        memory::release_freed();
 
         let found = HistoryCopy::resume(&self.dirs)?;
         let digest = found.replay.tree.digest();
