@@ -6,8 +6,8 @@ use super::files::{Files, Transactions};
 use super::history::is_same;
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::Process;
-use crate::wire::proto::Zxid;
-use crate::wire::proto::txn::{Txn, TxnRecord};
+use crate::wire::proto::txn::{CreateKind, Txn, TxnRecord};
+use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
 use hashbrown::HashMap;
 
@@ -50,7 +50,32 @@ fn is_equal(one: &[u8], other: &[u8]) -> bool {
     is_same(one, other) || is_same(other, one)
 }
 
+/// The clients name their ephemeral znodes `e0`, `e1` and so on, or add `.e`.
+pub(super) fn is_ephemeral(path: &str) -> bool {
+    path.ends_with(".e") || path.trim_end_matches(|it: char| it.is_ascii_digit()).ends_with("/e")
+}
+
+fn is_write(op: OpCode, txn: &Txn<'_>) -> bool {
+    match txn {
+        Txn::Create(create) => create.kind != CreateKind::Ephemeral,
+        Txn::Delete { path } | Txn::SetData { path, .. } | Txn::SetAcl { path, .. } => {
+            op != OpCode::DELETE_CONTAINER && !path.as_deref().is_some_and(is_ephemeral)
+        }
+        Txn::Multi(items) => {
+            let has_failed = items.iter().any(|(_, txn)| matches!(txn, Txn::Error { .. }));
+            !has_failed && items.iter().any(|(op, txn)| is_write(*op, txn))
+        }
+        Txn::CreateSession { .. } | Txn::CloseSession { .. } | Txn::Error { .. } | Txn::Check { .. } => false,
+    }
+}
+
+/// Whether a client has changed a znode that is not ephemeral.
 fn changes_znode((_, record): &Transaction) -> bool {
+    TxnRecord::decode(record).is_ok_and(|record| is_write(OpCode(record.header.op), &record.txn))
+}
+
+/// A server may have to take any such transaction for a write, as under a snapshot from Java.
+fn may_change_znode((_, record): &Transaction) -> bool {
     let changes = |txn| !matches!(txn, Txn::CreateSession { .. } | Txn::CloseSession { .. } | Txn::Error { .. });
     TxnRecord::decode(record).is_ok_and(|record| changes(record.txn))
 }
@@ -157,7 +182,8 @@ impl Check<'_> {
         }
 
         let Some(dropped) = written.or(kept.clone()) else { return };
-        let has_competitor = history.iter().any(|other| changes_znode(other) && !contains(&files.transactions, other));
+        let has_competitor =
+            history.iter().any(|other| may_change_znode(other) && !contains(&files.transactions, other));
         let (may_yield, zxid) = (files.may_yield, kept.as_ref().unwrap_or(&dropped).0);
         // A snapshot has the writes of a log that was superseded or archived earlier.
         let is_in_use = |path: &std::path::Path| {

@@ -168,10 +168,12 @@ impl History {
         self.expired.clear();
     }
 
-    /// The last transaction that has created a znode or set its data. A reconfig is none.
+    /// The last transaction that has created a znode or set its data. A reconfig is none, and ephemeral znodes do not count.
     pub fn last_write(&self) -> Zxid {
         let writes = self.seen.iter().filter(|seen| matches!(seen.event, event::CREATED | event::DATA_CHANGED));
-        let last = writes.rev().find(|seen| seen.path != crate::wire::proto::path::CONFIG);
+        let last = writes
+            .rev()
+            .find(|seen| seen.path != crate::wire::proto::path::CONFIG && !super::forks::is_ephemeral(&seen.path));
         last.map_or(Zxid::ZERO, |seen| seen.zxid)
     }
 
