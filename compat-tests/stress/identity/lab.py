@@ -44,6 +44,7 @@ class Setup:
     reconfig: Reconfig = Reconfig.DISABLED
     # Further lines of zoo.cfg.
     extra: tuple[str, ...] = ()
+    has_tls: bool = False
 
 
 class Host(Server):
@@ -74,6 +75,18 @@ class Host(Server):
         if self.process and not self.is_running:
             return f"exited with {self.process.returncode}"
         return mode(self.address) or "not serving"
+
+
+def tls_lines(directory: Path) -> list[str]:
+    """All hosts share one certificate, as a clone and its member do."""
+    store = directory / "quorum.pem"
+    if not store.exists():
+        command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=member", "-keyout", "-",
+                   "-addext", "basicConstraints=CA:FALSE"]
+        store.write_bytes(subprocess.run(command, check=True, capture_output=True).stdout)
+
+    stores = [f"ssl.quorum.{kind}Store.location={store}" for kind in ("key", "trust")]
+    return ["sslQuorum=true", "ssl.quorum.hostnameVerification=false", *stores]
 
 
 # By server id.
@@ -123,6 +136,8 @@ class Lab:
         lines = [f"{key}={value}" for key, value in settings.items()]
         lines += self.server_lines(members, server_id if allows_wildcard else None)
 
+        if self.setup.has_tls:
+            lines += tls_lines(host.home.parent)
         (host.home / "zoo.cfg").write_text("\n".join([*lines, *self.setup.extra, ""]))
         host.write_myid(server_id)
 

@@ -52,6 +52,11 @@ def single() -> Iterator[Row]:
     yield Row("clone-running", loopback, stories.clone_beside_member)
     yield Row("one-loopback", Setup(OwnLine.NAME), stories.listen_on_loopback)
 
+    secured = Setup(OwnLine.NAME, has_tls=True)
+    yield Row("clone-tls", secured, stories.clone_beside_member)
+    yield Row("clone-leader-tls", secured, partial(stories.clone_beside_member, server_id=3, leader=3))
+    yield Row("clone-lowest", Setup(OwnLine.WILDCARD), partial(stories.clone_beside_member, server_id=1))
+
     spreading = Setup(OwnLine.WILDCARD, Reconfig.ENABLED)
     yield Row("spread-from-2", spreading, partial(stories.spread_wildcard, first=(1, 2)))
     yield Row("spread-from-3", spreading, partial(stories.spread_wildcard, first=(1, 2, 3)))
@@ -65,7 +70,7 @@ ROWS = {row.name: row for row in [*generated(), *single()]}
 # CI runs these, without Java.
 QUICK = [
     "copy-running-wildcard-reconfigured",
-    "clone-running-name-static",
+    "clone-leader-tls-name-static",
     "clone-running-wildcard-static",
     "move-stale-running-name-static",
     "spread-from-2-wildcard-dynamic",

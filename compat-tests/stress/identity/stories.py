@@ -67,13 +67,12 @@ def clone_beside_member(lab: Lab, *, server_id: int | None = None, leader: int =
     members = list(lab.members.values())
 
     twin = lab.clone(server_id)
-    lab.count_packets(twin, [leading], [QUORUM_PORT])
     lab.boot(twin, server_id)
 
     writers = Writers()
     yield "clients", writers.write(members, starting=twin)
     yield "clone", Finding(Harm.NONE, twin.state())
-    if lab.is_oxkeeper and lab.counted_packets(twin):
+    if lab.is_oxkeeper and twin.is_running:
         yield "status", checks.status_names(lab.others(server_id)[0], [lab.members[server_id], twin])
 
     if kills_leader:

@@ -12,7 +12,7 @@ use crate::server::threads::{sleep, thread};
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::HashSet;
 use std::io::{self, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Shared {
         let dialing = thread("election-dial".into(), move || {
             let (mut connection, mut greeted) = (None, false);
             match shared.greet(peer, &dial_back.unwrap_or_default()) {
-                Ok(Some(socket)) => connection = shared.attach(peer, socket),
+                Ok(Some((socket, from))) => connection = shared.attach(peer, socket).zip(Some(from)),
                 Ok(None) => greeted = true,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData && shared.may_warn(peer, &error) => {
                     tracing::warn!(peer, address = shared.address_of(peer), %error, "TLS or SASL handshake with a member failed on its election port");
@@ -61,7 +61,7 @@ impl Shared {
             }
             // End the dial only after the connection is attached, or a second dial could replace a working connection.
             let again = shared.table.end_dial(peer, greeted);
-            if connection.is_some_and(|socket| shared.read(peer, &socket)) {
+            if connection.is_some_and(|(socket, from)| shared.read(peer, from, &socket)) {
                 let why = "the connection was accepted and then closed: the member is down behind a proxy, or it rejects \
                            this server (see its log)";
                 shared.warn_unreachable(peer, &io::Error::new(io::ErrorKind::UnexpectedEof, why));
@@ -113,7 +113,7 @@ impl Shared {
     /// Connects and sends the greeting. Returns `None` if the peer has the larger id, and will dial back. The `extra`
     /// addresses from the peer's own greeting are tried after the configured ones, because they are untrusted and
     /// lookups take time.
-    fn greet(&self, peer: ServerId, extra: &[HostPort]) -> io::Result<Option<TcpStream>> {
+    fn greet(&self, peer: ServerId, extra: &[HostPort]) -> io::Result<Option<(TcpStream, IpAddr)>> {
         let configured = self.peers.address_book.election_ports(peer);
         let names = if configured.is_empty() { extra } else { &configured };
         let names: Vec<String> = names.iter().map(|(host, _)| host.clone()).collect();
@@ -133,6 +133,7 @@ impl Shared {
             true => Err(error),
             false => connect(&mut elsewhere.into_iter()),
         })?;
+        let address = socket.peer_addr()?.ip();
         self.prepare(&socket, Some(peer))?;
         let mut socket = self.peers.credentials.dialled(socket, &names, self.timeout)?;
         let mut addresses = Vec::from_iter(self.peers.address_book.own_election_ports().iter().map(bracketed));
@@ -142,7 +143,7 @@ impl Shared {
         // Use a single write: the Java server fails to read a greeting that arrives in parts.
         socket.write_all(&Greeting { server: self.peers.me, addresses }.encode())?;
         self.peers.credentials.authenticate_to_peer(&socket, host, self.timeout)?;
-        Ok((peer < self.peers.me).then_some(socket))
+        Ok((peer < self.peers.me).then_some((socket, address)))
     }
 
     /// Sets the socket options. Once the peer is identified, they limit how long it may leave bytes unacknowledged; it

@@ -312,7 +312,7 @@ impl Shared {
         socket.set_read_timeout(None)?;
         drop(wire);
         if let Some(socket) = self.attach(peer, socket) {
-            self.read(peer, &socket);
+            self.read(peer, from.ip(), &socket);
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ use crate::server::threads::Group;
 use crate::server::{ServerError, thread};
 use listen::Listeners;
 use std::io::{self, Read};
-use std::net::{Shutdown, TcpStream};
+use std::net::{IpAddr, Shutdown, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -153,14 +153,14 @@ impl Shared {
     }
 
     /// Reads notifications until the connection ends or is replaced. Returns whether the peer closed it without
-    /// sending any.
-    fn read(&self, peer: ServerId, socket: &Arc<TcpStream>) -> bool {
+    /// sending any. Under TLS, `socket` does not know the address `from`.
+    fn read(&self, peer: ServerId, from: IpAddr, socket: &Arc<TcpStream>) -> bool {
         let mut was_silent = true;
         let error = loop {
             match read_notification(socket) {
                 Ok((notification, extension)) => {
                     was_silent = false;
-                    self.table.note_notification(peer);
+                    self.table.note_notification(peer, from);
                     if extension.as_ref().and_then(Extension::voter_report).is_none() {
                         tracing::debug!(peer, state = ?notification.state, vote = ?notification.vote, "received a notification");
                     }
@@ -169,9 +169,8 @@ impl Shared {
                 Err(error) => break error,
             }
         };
-        let from = socket.peer_addr().map(|from| from.ip()).ok();
-        if error.kind() == io::ErrorKind::InvalidData && self.handshakes.may_log(from) {
-            tracing::warn!(peer, ?from, %error, "closing the election connection to a member");
+        if error.kind() == io::ErrorKind::InvalidData && self.handshakes.may_log(Some(from)) {
+            tracing::warn!(peer, %from, %error, "closing the election connection to a member");
         }
         let _ = socket.shutdown(Shutdown::Both);
         let was_current = self.table.disconnect(peer, socket, self.lists(peer));

@@ -31,8 +31,8 @@ struct Peer {
     /// Sent after `slot`, and not repeated on a new connection.
     report: Option<Vec<u8>>,
     socket: Option<Arc<TcpStream>>,
-    /// When the last notification arrived on `socket`, or on the connection that has last ended.
-    heard: Option<Instant>,
+    /// The last notification on `socket`, or on the connection that has last ended.
+    heard: Option<Holder>,
     /// When a greeting was first ignored because `socket` works.
     ignored_since: Option<Instant>,
     dialing_since: Option<Instant>,
@@ -201,8 +201,8 @@ impl Table {
         was_current
     }
 
-    pub fn note_notification(&self, id: ServerId) {
-        locked(&self.peers).entry(id).and_modify(|peer| peer.heard = Some(Instant::now()));
+    pub fn note_notification(&self, id: ServerId, address: IpAddr) {
+        locked(&self.peers).entry(id).and_modify(|peer| peer.heard = Some(Holder { address, heard: Instant::now() }));
     }
 
     /// Whether the peer has sent a notification on its last connection.
@@ -211,9 +211,7 @@ impl Table {
     }
 
     pub fn holder(&self, id: ServerId) -> Option<Holder> {
-        let peers = locked(&self.peers);
-        let peer = peers.get(&id)?;
-        Some(Holder { address: peer.socket.as_ref()?.peer_addr().ok()?.ip(), heard: peer.heard? })
+        locked(&self.peers).get(&id).filter(|peer| peer.socket.is_some())?.heard
     }
 
     /// Notes that a greeting was ignored, and returns whether another one had been before it `arrived`. The first may have
