@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio_util::sync::CancellationToken;
 
 /// How long a stop waits for a thread that changes no data file. A name lookup or a connect cannot be interrupted.
@@ -223,18 +223,23 @@ fn blocking_within<T: Send + 'static>(
     let (sender, result) = oneshot::channel();
     let job: Box<dyn FnOnce() + Send> = Box::new(move || drop(sender.send(work())));
 
+    match threads.try_acquire() {
+        Ok(permit) => start_blocking(job, permit),
+        Err(_) => drop(tokio::spawn(async move { threads.acquire().await.map(|permit| start_blocking(job, permit)) })),
+    }
+    result
+}
+
+fn start_blocking(job: Box<dyn FnOnce() + Send>, permit: SemaphorePermit<'static>) {
     // A thread that cannot start drops its end of the channel, so that the job comes back.
     let (to_thread, jobs) = channel::<Box<dyn FnOnce() + Send>>();
-    let _ = threads.try_acquire().map(|permit| {
-        thread("blocking".into(), move || {
-            jobs.into_iter().for_each(|job| job());
-            drop(permit);
-        })
+    let _ = thread("blocking".into(), move || {
+        jobs.into_iter().for_each(|job| job());
+        drop(permit);
     });
     if let Err(SendError(job)) = to_thread.send(job) {
         job();
     }
-    result
 }
 
 /// A single-threaded runtime. Its tasks use [`blocking`] for work that may block.
@@ -293,12 +298,14 @@ mod tests {
         assert_eq!(Vec::from_iter(threads.iter().flat_map(|thread| thread.handle.thread().name())), ["blocked"]);
     }
 
-    #[test]
-    fn blocking_work_runs_in_place_only_if_there_is_no_thread() {
-        static NONE: Semaphore = Semaphore::const_new(0);
+    #[tokio::test]
+    async fn blocking_work_above_the_limit_waits_for_a_thread() {
+        static THREADS: Semaphore = Semaphore::const_new(0);
         let id = || std::thread::current().id();
 
-        assert_eq!(blocking_within(&NONE, id).blocking_recv().unwrap(), id());
-        assert_ne!(blocking(id).blocking_recv().unwrap(), id());
+        let mut waiting = blocking_within(&THREADS, id);
+        assert!(waiting.try_recv().is_err());
+        THREADS.add_permits(1);
+        assert_ne!(waiting.await.unwrap(), id());
     }
 }
