@@ -19,8 +19,8 @@ impl<D: Disk> Storage<D> {
         let recorded = self.dirs.list_snapshots(&self.disk).and_then(|present| {
             // If this snapshot is never completed, a start loads the one before it.
             let previous = present.first().map(|newest| newest.zxid.0);
-            self.update_record(|record| {
-                let notes = &mut record.files.last_writes;
+            self.update_intact_notes(|files| {
+                let notes = &mut files.last_writes;
                 notes.retain(|it| Some(it.snapshot.zxid) == previous && it.snapshot.zxid != snapshot.zxid);
                 notes.push(note);
             })

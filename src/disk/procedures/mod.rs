@@ -65,6 +65,8 @@ pub(crate) struct Storage<D> {
     /// Replaces the keys in `config`, which a reload leaves as they were.
     autopurge: Arc<Mutex<purge::Autopurge>>,
     record_lock: Arc<Mutex<()>>,
+    /// Keeps the scrubber from moving a log while a TRUNC cuts it.
+    logs_lock: Arc<Mutex<()>>,
     now_us: Arc<dyn Fn() -> i64 + Send + Sync>,
     run_id: u32,
     progress: Arc<Progress>,
@@ -81,6 +83,7 @@ impl<D: Disk> Storage<D> {
             autopurge,
             config: Arc::new(config.clone()),
             record_lock: Arc::default(),
+            logs_lock: Arc::default(),
             now_us: Arc::new(now_us),
             run_id: 0,
             progress: Arc::default(),

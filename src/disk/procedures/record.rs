@@ -2,7 +2,7 @@
 //! lock. Must not interpret the core's part.
 
 use super::Storage;
-use crate::disk::markers::{self, Committed, Damage, Markers, MemberState, Record};
+use crate::disk::markers::{self, Committed, Damage, FileNotes, Markers, MemberState, Record};
 use crate::disk::{Disk, EpochFile, StoreError};
 use std::sync::{MutexGuard, PoisonError};
 
@@ -26,6 +26,16 @@ impl<D: Disk> Storage<D> {
         let is_changed = record.markers.state != state || record.files != files;
         let repairs = record.needs_rewrite && self.config.self_healing_enabled();
         if is_changed || repairs { record.write(&self.disk, &self.dirs) } else { Ok(()) }
+    }
+
+    /// Changes storage's notes, unless the record is damaged. Only the scrubber can restore the core's part from memory.
+    pub(super) fn update_intact_notes(&self, change: impl FnOnce(&mut FileNotes)) -> Result<(), StoreError> {
+        let _lock = self.lock_record();
+        let mut record = Record::read(&self.disk, &self.dirs);
+        let before = record.files.clone();
+        change(&mut record.files);
+
+        if record.damage.is_empty() && record.files != before { record.write(&self.disk, &self.dirs) } else { Ok(()) }
     }
 
     /// Replaces the core's part of the record durably. After an error the member must stop.

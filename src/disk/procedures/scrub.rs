@@ -96,6 +96,7 @@ impl<D: Disk> Storage<D> {
     /// Recovery also reads the last log that begins before the snapshot, so a damaged log cannot stay. All older files
     /// move to an archive, because a gap in the logs could reach a learner in a DIFF.
     pub(crate) fn retire_damaged(&self, findings: &Findings, fresh: &Path, closed: Zxid) -> Result<(), StoreError> {
+        let _no_cut = self.logs_lock.lock();
         let Storage { disk, dirs, .. } = self;
         let is_damaged =
             |file: &DataFile| findings.snapshot.iter().chain(&findings.log).any(|it| it.path == file.path_in(dirs));

@@ -29,6 +29,7 @@ impl<D: Disk> Storage<D> {
     /// TRUNC sync to the last transaction of the tree. The log must be flushed. The errors are those of [`Storage::truncate`].
     pub(crate) fn cut_log(&self, zxid: Zxid) -> Result<(), StoreError> {
         tracing::warn!(%zxid, "{TRUNCATING}");
+        let _no_repair = self.logs_lock.lock();
         super::truncate::cut_log(&self.disk, &self.dirs, zxid, self.sync_read_options()).map(drop)
     }
 

@@ -109,6 +109,19 @@ fn the_recorded_last_write_applies_only_to_its_own_snapshot() {
 }
 
 #[test]
+fn a_snapshot_leaves_a_damaged_record_to_the_scrubber() {
+    let (storage, _) = member(0, &[Zxid::new(1, 1)]);
+    storage.save_member_state(&disk::markers::MemberState::new(9)).unwrap();
+    let tree = storage.load().unwrap().tree;
+    for name in [disk::markers::STATE, disk::markers::STATE_COPY] {
+        storage.disk.install(&storage.dirs.snapshots.join(name), vec![0; 4]);
+    }
+
+    storage.write_snapshot(&tree, false).unwrap();
+    assert!(disk::markers::Record::read(&storage.disk, &storage.dirs).is_lost);
+}
+
+#[test]
 fn the_committed_marker_exists_before_a_member_serves_and_is_never_reset() {
     let (storage, _) = member(0, &[]);
     storage.save_member_state(&disk::markers::MemberState::new(9)).unwrap();
