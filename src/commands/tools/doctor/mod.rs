@@ -147,11 +147,36 @@ fn check_files(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
         let text = format!("{unread} older snapshots and {first} older logs were not read: no start needs them");
         report.findings.push(Finding::new(Level::Fine, text).remedy("To check them too, add --all"));
     }
-    if let archives @ [.., newest] = &Archive::list(&RealDisk, dirs)?[..] {
-        let (count, newest) = (archives.len(), newest.name());
-        let text = format!("{count} subdirectories, up to {newest}, hold the history before a SNAP sync or a repair");
-        let remedy = "No action is needed: history, undelete and restore read them, and a purge removes them";
-        report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
+    check_archives(dirs, report)
+}
+
+/// No start reads an archive, so its files are checked only with `--all`.
+fn check_archives(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
+    let archives = Archive::list(&RealDisk, dirs)?;
+    let Some(newest) = archives.last() else { return Ok(()) };
+    let text = format!("the history before a SNAP sync or a repair is in history-*; the newest is {}", newest.name());
+    let remedy = "history, undelete and restore read these files, and a purge removes them. --all checks them";
+    report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
+    if !report.covers_all {
+        return Ok(());
+    }
+
+    for archive in archives.iter().map(|archive| archive.existing_dirs(&RealDisk, dirs)) {
+        let mut damage = Vec::new();
+        for snapshot in snapshots::check(&archive, usize::MAX)? {
+            damage
+                .extend(snapshot.bad.map(|why| format!("{}: {why}", archive.snapshots.join(&snapshot.name).display())));
+        }
+
+        let paths = Vec::from_iter(list_logs(&archive)?.iter().map(|log| archive.logs.join(&log.name)));
+        for log in log_check::logs_in(&archive, &Watermark::read(&RealDisk, &archive), &paths, true) {
+            let faults =
+                log.findings.iter().filter(|it| it.level > Level::Fine && !matches!(it.category, Category::Gap(_)));
+            damage.extend(faults.map(|fault| format!("{}: {}", log.path.display(), fault.text)));
+        }
+
+        let remedy = "No start needs this file, but history, undelete and restore may. Check the disk";
+        report.findings.extend(damage.into_iter().map(|text| Finding::new(Level::Warning, text).remedy(remedy)));
     }
     Ok(())
 }

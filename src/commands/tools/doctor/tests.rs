@@ -387,3 +387,19 @@ fn a_directory_in_use_is_checked_and_reported_as_in_use() {
     let (code, _, error_text) = text(&["doctor", "/nowhere"]);
     assert_eq!((code, error_text.as_str()), (2, "/nowhere: there is no such directory"));
 }
+
+#[test]
+fn damage_in_an_archive_is_a_warning_only_with_all() {
+    use super::Level;
+
+    for (case, expected) in
+        [("small", Level::Fine), ("log-flip-body-mid", Level::Warning), ("snap-flip-data", Level::Warning)]
+    {
+        let [live, old] = ["small", case].map(golden);
+        let [dirs, archived] = [&live, &old].map(|it| Dirs::new(&it.path().join("data"), None));
+        std::fs::rename(archived.snapshots, dirs.snapshots.join("history-1-0x0")).unwrap();
+
+        let levels = [false, true].map(|all| super::diagnose(&dirs, String::new(), all).ok().unwrap().level());
+        assert_eq!(levels, [Level::Fine, expected], "{case}");
+    }
+}
