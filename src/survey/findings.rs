@@ -50,11 +50,14 @@ pub(crate) struct Duplicate {
     pub id: i64,
     pub connected: IpAddr,
     pub refused: IpAddr,
+    /// The election port of the refused process, if both are on one host.
+    pub port: Option<u16>,
 }
 
 impl fmt::Display for Duplicate {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Duplicate { id, connected, refused } = self;
+        let Duplicate { id, connected, refused, port } = self;
+        let refused = port.map_or(refused.to_string(), |port| format!("{refused} with the election port {port}"));
         write!(
             out,
             "two servers have the id of server.{id}: the one at {connected} is connected, and the one at {refused} is \

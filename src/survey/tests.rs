@@ -168,7 +168,7 @@ fn a_member_that_has_lost_a_peers_address_cannot_elect_with_it() {
 
 #[test]
 fn both_processes_with_one_id_are_named_once() {
-    let duplicate = Duplicate { id: 3, connected: [192, 0, 2, 3].into(), refused: [192, 0, 2, 9].into() };
+    let duplicate = Duplicate { id: 3, connected: [192, 0, 2, 3].into(), refused: [192, 0, 2, 9].into(), port: None };
     let findings = Findings { duplicates: vec![duplicate], ..Findings::default() };
     let refusing = |report: io::Result<Report>| Ok(Report { findings: findings.clone(), ..report? });
 

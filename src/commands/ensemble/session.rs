@@ -267,7 +267,9 @@ fn unblock(census: &mut Census<'_>, client: &ClientPattern) -> Result<Outcome, F
     let client = client.to_string();
     census.count("")?;
     if !census.blocked.contains_key(&client) {
-        return Err(census.refusal(format!("{client} is not blocked; oxkeeper session lists the blocks")));
+        return Err(
+            census.refusal(format!("{client} is not blocked under that name; oxkeeper session lists the blocks"))
+        );
     }
 
     let responses = census.send_to_all("POST", &format!("unblock_client?client={}", encoded(&client)))?;

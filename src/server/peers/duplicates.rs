@@ -67,7 +67,12 @@ impl Peers {
                 // The server stops, and takes no more input.
                 Verdict::Wait => break,
                 Verdict::Refuse => {
-                    return Err(Duplicate { id, connected: address.to_canonical(), refused: claimant.to_canonical() });
+                    return Err(Duplicate {
+                        id,
+                        connected: address.to_canonical(),
+                        refused: claimant.to_canonical(),
+                        port: None,
+                    });
                 }
             }
         }

@@ -77,7 +77,8 @@ impl Stale {
                 Ok(false) => {}
                 Err(failure) if failure.code() == Some(ErrorCode::NO_AUTH) => {
                     cx.print_diagnostic(&failure.message());
-                    refused = Some(Failure::Message("Some znodes could not be deleted".into()));
+                    let verb = if action == Action::DryRun { "would" } else { "could" };
+                    refused = Some(Failure::Message(format!("Some znodes {verb} not be deleted")));
                 }
                 Err(failure) => return Err(failure),
             }

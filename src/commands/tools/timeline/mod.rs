@@ -154,7 +154,7 @@ impl Timeline {
                 break;
             };
             if end < period.last_up_to(next) {
-                scanned.add_gap(format!("a SNAP sync or a repair replaced the transactions from {end} to {next}"));
+                scanned.add_gap(format!("a SNAP sync or a repair replaced the transactions after {end}, up to {next}"));
             }
         }
         Ok(scanned)

@@ -123,7 +123,7 @@ impl Scanned {
             // The zxids alone do not show a gap before the first transaction of an epoch.
             if let Some(snapshot) = snapshots.skipped_before(zxid).filter(|_| zxid.follows(previous)) {
                 self.add_gap(format!(
-                    "a SNAP sync or a restore replaced the transactions from {previous} to {snapshot}"
+                    "a SNAP sync or a restore replaced the transactions after {previous}, up to {snapshot}"
                 ));
             }
             self.add_damage(&reader.ends()[reported..]);

@@ -17,6 +17,7 @@ use crate::server::peers::address_book::AddressBook;
 use crate::server::peers::ports;
 use crate::server::threads::{Group, sleep};
 use crate::server::{ELECTION_PORT, ServerError, locked, thread};
+use crate::survey::Duplicate;
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -285,7 +286,9 @@ impl Shared {
         let arrived = Instant::now();
         if let Err(duplicate) = self.peers.claim_id(peer, from.ip(), || self.table.holder(peer)) {
             if peer > self.peers.me || self.table.note_ignored_greeting(peer, arrived) {
-                self.peers.report_duplicate(duplicate);
+                let port = greeting.addresses.first().and_then(|address| address.rsplit_once(':')?.1.parse().ok());
+                let port = port.filter(|_| duplicate.connected == duplicate.refused);
+                self.peers.report_duplicate(Duplicate { port, ..duplicate });
             }
             return Ok(());
         }

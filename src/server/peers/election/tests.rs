@@ -338,7 +338,7 @@ fn a_second_process_with_a_voters_id_gets_in_only_once_the_first_is_silent() {
     while duplicates().is_empty() && Instant::now() < deadline {
         vote();
     }
-    assert_eq!(duplicates()[0].id, 2);
+    assert_eq!((duplicates()[0].id, duplicates()[0].port), (2, Some(2)));
 
     let mut moved = greet(port, 2);
     moved.write_all(&framed(&looking(3))).unwrap();
