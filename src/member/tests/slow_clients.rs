@@ -35,10 +35,10 @@ fn read(world: &mut World, client: Client, mut room: usize) -> usize {
 }
 
 /// 60 clients ask for 1 MB each.
-fn with_readers(configure: impl FnOnce(&mut Reactor)) -> (World, Vec<Client>) {
+fn with_readers(configure: impl Fn(&mut Reactor)) -> (World, Vec<Client>) {
     let (mut world, writer) = with_a_node_of(1_000_000);
     world.reactors[0].closed(writer.number);
-    configure(&mut world.reactors[0]);
+    world.reactors.iter_mut().for_each(configure);
 
     let readers = crowd(&mut world, 60);
     readers.iter().for_each(|client| _ = world.offer(*client, &read_of(OpCode::GET_DATA, "/a")));
@@ -86,7 +86,7 @@ fn bounded_without_memory_only_the_client_that_reads_nothing_is_closed() {
 #[test]
 fn frozen_readers_that_have_used_up_their_memory_do_not_block_a_client_that_pipelines() {
     let (mut world, healthy) = with_a_node_of(500_000);
-    with_little_memory(&mut world.reactors[0]);
+    world.reactors.iter_mut().for_each(with_little_memory);
     let reads = read_of(OpCode::GET_DATA, "/a").repeat(4);
 
     let frozen = crowd(&mut world, 100);
@@ -242,7 +242,7 @@ fn large_writes_that_wait_for_their_pool_keep_only_a_client_that_may_be_alive() 
 fn only_a_member_stops_hiding_a_wait_for_its_memory_and_only_after_a_timeout() {
     for is_member in [false, true] {
         let mut world = if is_member { World::sole_leader() } else { World::new() };
-        with_little_memory(&mut world.reactors[0]);
+        world.reactors.iter_mut().for_each(with_little_memory);
         let readers = crowd(&mut world, 40);
         world.offer(readers[0], &write_of("/", 1_000_000));
         world.settle();

@@ -14,7 +14,8 @@ use crate::reactor::{CloseReason, Number, Reactor, Turn};
 const WATCH_BYTES_MAX: usize = 512 << 20;
 
 impl Reactor {
-    /// Sets the memory that the process may use. Called before the first connection.
+    /// Sets the memory that the process may use. Called before the first connection, with the same value for all
+    /// reactors, because each reserves space for the others.
     pub(crate) fn limit_memory(&mut self, memory: Option<u64>) {
         self.limits = Limits::new(&self.common.totals, self.index, self.usable_memory(memory));
     }

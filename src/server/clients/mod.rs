@@ -18,6 +18,7 @@ use super::net::port_moves::Moves;
 use super::threads::{Group, disk_thread};
 use super::{ServerError, provider_of, thread};
 use crate::config::Config;
+use crate::os::platform::Memory;
 use crate::policy::guard::{Budget, PrefixRates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::reactor::{Linearizable, Settings};
@@ -64,6 +65,7 @@ impl Ports {
             limits: Connections::of_port(false),
             runner: runner.clone(),
             keep_alive: config.client_tcp_keep_alive,
+            memory_limit: Memory::of_this_process().limit,
             settings: reload::ClientSettings::new(config, settings, driver),
             // Every read of a standalone server is linearizable.
             linearizable: Linearizable::new(&if config.is_quorum() {

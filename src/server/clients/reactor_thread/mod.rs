@@ -12,7 +12,7 @@ use super::over_limit;
 use super::reload::ClientSettings;
 use super::secure_port::SecurePort;
 use crate::member::Input;
-use crate::os::platform::{self, Memory};
+use crate::os::platform;
 use crate::policy::throttle::LogLimiter;
 use crate::reactor::{CloseReason, ITERATION_WORK, Linearizable, Number, Reactor};
 use crate::server::admin::command_runner::{CommandRunner, Viewer};
@@ -73,6 +73,8 @@ pub struct ReactorShared {
     pub runner: Arc<CommandRunner>,
     /// `clientTcpKeepAlive`.
     pub keep_alive: bool,
+    /// The bytes that the process may use.
+    pub memory_limit: Option<u64>,
     pub settings: Arc<ClientSettings>,
     /// `linearizableReads.prefixes`.
     pub linearizable: Linearizable,
@@ -215,7 +217,7 @@ pub fn run(id: usize, shared: Arc<ReactorShared>, listeners: Option<Listeners>) 
     let live = shared.settings.current();
     let mut reactor = Reactor::within(&shared.driver.common, id as u16, live.settings.clone());
     reactor.configure(&live);
-    reactor.limit_memory(Memory::of_this_process().limit);
+    reactor.limit_memory(shared.memory_limit);
     reactor.limit_hits = shared.driver.closes.limit_hits.clone();
     reactor.linearizable = shared.linearizable.clone();
     reactor.keeper = shared.keeper.clone();
