@@ -4,7 +4,8 @@
 use super::coverage::Situation;
 use super::driver::Process;
 use super::phases::Run;
-use crate::member::{Cause, Mode};
+use crate::member::{Cause, Job, Mode};
+use crate::wire::proto::Zxid;
 
 /// The time in which earlier faults wear off.
 const QUIET_MS: i64 = 3_500;
@@ -66,7 +67,11 @@ impl Run {
                 _ => self.world.partition(other, leader, until),
             }
         }
-        self.run_for(FAULT_MS);
+
+        // The next epoch may have to wait for a snapshot to be sent and written.
+        let mut size = self.world.plan.size;
+        let sync_ms = size.tree_ms() + size.job_ms(&Job::InstallSnapshot(Zxid::ZERO));
+        self.run_for(FAULT_MS + if self.world.plan.settings.force_snapshot_sync { sync_ms } else { 0 });
         if self.world.history.newest_epoch() == epoch {
             self.world.fail(leader, format_args!("SICK-1: still leads after {FAULT_MS} ms of silence of kind {how}"));
         }
