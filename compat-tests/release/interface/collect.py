@@ -119,7 +119,8 @@ def server_names(server: Server) -> set[str]:
             names.add(f"route {route}")
         # The fields of monitor are the metrics below; the keys of the other two come from the machine.
         if route.split("/")[-1] not in [*ALIASES, "monitor", "environment", "system_properties"]:
-            names |= json_names(route, body)
+            # That list is empty until the first heartbeat.
+            names |= {name for name in json_names(route, body) if ".report.peers.peers[]" not in name}
     for word in WORDS:
         answer = zk.word(server.port, word, 30)
         if answer and "not executed" not in answer:

@@ -29,6 +29,9 @@ use crate::config::SystemProperties;
 use std::path::Path;
 use std::process::ExitCode;
 
+/// The JSON report has a field for each thread name, so this name is part of the interface.
+const THREAD_NAME: &str = "oxkeeper";
+
 /// Runs the workloads one after the other and prints what was measured. Fails when a server could not be reached, a
 /// request failed or a connection was lost.
 pub fn run(args: &Args) -> ExitCode {

@@ -34,7 +34,7 @@ impl Progress {
         bar.set_style(ProgressStyle::with_template(template).expect("the template is a constant that parses"));
         bar.set_prefix(name.to_owned());
         let (plan, stopped) = (plan.clone(), Arc::clone(&stop));
-        let thread = threads::spawn("progress", move || {
+        let thread = threads::spawn(super::THREAD_NAME, move || {
             let mut before = 0;
             while !stopped.load(Ordering::Relaxed) {
                 std::thread::sleep(REFRESH);

@@ -224,7 +224,7 @@ fn measure(kind: Kind, args: &Args, target: &Target) -> Result<Report, Error> {
         .into_iter()
         .map(|(engine, mut workload)| {
             let plan = plan.clone();
-            threads::spawn("generator", move || engine.run(&mut workload, &plan))
+            threads::spawn(super::THREAD_NAME, move || engine.run(&mut workload, &plan))
         })
         .collect::<io::Result<_>>()?;
     let sampler = Samples::watch(&args.pid, &plan)?;
@@ -261,7 +261,7 @@ fn connect(args: &Args, target: &Target) -> Result<Report, Error> {
     let (outcome, samples) = std::thread::scope(|scope| {
         let cycle =
             || Ok(Storm::new(&target.addresses, &target.options, args.sessions as usize, false, &plan)?.cycle());
-        let storm = threads::spawn_scoped(scope, "generator", cycle)?;
+        let storm = threads::spawn_scoped(scope, super::THREAD_NAME, cycle)?;
         let sampler = Samples::watch(&args.pid, &plan)?;
         let outcome: io::Result<Outcome> = storm.join().expect("generator threads do not panic");
         Ok::<_, io::Error>((outcome?, sampler.finish()?))
@@ -322,8 +322,8 @@ fn snapshot(args: &Args, target: &Target) -> Result<Report, Error> {
     let classes = [READS, WRITES, &[Class::auxiliary("set")]].concat();
     let bar = Progress::start(&Kind::Snapshot.name(), args, &plan, None);
     let (mut outcome, written, samples) = std::thread::scope(|scope| {
-        let reader = threads::spawn_scoped(scope, "generator", || readers.run(&mut reads, &plan))?;
-        let writer = threads::spawn_scoped(scope, "generator", || writer.run(&mut writes, &write_plan))?;
+        let reader = threads::spawn_scoped(scope, super::THREAD_NAME, || readers.run(&mut reads, &plan))?;
+        let writer = threads::spawn_scoped(scope, super::THREAD_NAME, || writer.run(&mut writes, &write_plan))?;
         let sampler = Samples::watch(&args.pid, &plan)?;
         let read = reader.join().expect("generator threads do not panic");
         let written = writer.join().expect("generator threads do not panic");

@@ -79,7 +79,7 @@ impl SnapshotMonitor {
             thread: None,
         };
         let (during, stop) = (Arc::clone(&monitor.during), Arc::clone(&monitor.stop));
-        monitor.thread = Some(threads::spawn("snapshots", move || {
+        monitor.thread = Some(threads::spawn(super::THREAD_NAME, move || {
             let mut grew: Option<Instant> = None;
             while !stop.load(Ordering::Relaxed) {
                 std::thread::sleep(POLL_INTERVAL);
