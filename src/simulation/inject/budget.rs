@@ -27,9 +27,10 @@ struct Record {
 pub struct Budget(Vec<Record>);
 
 /// The voters of every server list that is active or proposed anywhere.
-fn voter_sets(world: &World) -> Vec<Voters> {
+fn voter_sets(world: &World, budget: &Budget) -> Vec<Voters> {
     let mut sets = vec![Voters::of(world.history.configuration())];
-    for (node, id) in world.nodes.iter().zip(1..).filter(|(node, _)| node.incarnation > 0 || !node.is_off) {
+    let takes_part = |n: usize| world.nodes[n].incarnation > 0 || !world.nodes[n].is_off || budget.holds(n);
+    for (node, id) in world.nodes.iter().zip(1..).filter(|(_, id)| takes_part(*id as usize - 1)) {
         let config = read_config(&world.plan, &node.disk, id).expect("no fault affects the reads of zoo.cfg");
         sets.extend(config.more.next_ensemble.iter().chain([&config.more.ensemble]).map(Voters::of));
     }
@@ -48,7 +49,7 @@ impl Budget {
     /// Whether the unharmed voters are a quorum without member `n`.
     pub fn can_spare(&self, world: &World, n: usize, earlier: Option<Voters>) -> bool {
         let counts = |id| id != n as ServerId + 1 && self.is_unharmed(id as usize - 1);
-        !world.may_reconfigure && voter_sets(world).iter().chain(&earlier).all(|voters| voters.is_quorum(counts))
+        !world.may_reconfigure && voter_sets(world, self).iter().chain(&earlier).all(|voters| voters.is_quorum(counts))
     }
 
     /// Whether every other server knows that member `n` has had data, and can be told that it has lost some.
