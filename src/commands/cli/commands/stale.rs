@@ -77,8 +77,7 @@ impl Stale {
                 Ok(false) => {}
                 Err(failure) if failure.code() == Some(ErrorCode::NO_AUTH) => {
                     cx.print_diagnostic(&failure.message());
-                    let verb = if action == Action::DryRun { "would" } else { "could" };
-                    refused = Some(Failure::Message(format!("Some znodes {verb} not be deleted")));
+                    refused = Some(Failure::Message("Some znodes could not be deleted".into()));
                 }
                 Err(failure) => return Err(failure),
             }
