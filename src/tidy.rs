@@ -81,7 +81,7 @@ const RULES: &[(&str, &str)] = &[
     (
         "commands::tools",
         "wire config disk telemetry::admin consensus::membership state server commands::terminal client security \
-         telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect os::platform os::memory os::threads",
+         telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect os os::threads",
     ),
     (
         "commands::ensemble",
