@@ -171,7 +171,7 @@ step_ensemble() {
         healing:ox-damaged-log-snapshot-epoch,ox-wiped-and-lagging,ox-lost-quorum \
         {answers,peers,failover}.py
 }
-step_ensemble-long() { ensembles {scenario,reconfig,sessions,mixed,folders,healing,disks,addresses,peers,secure,tickets,answers,failover,pipelined,long_requests}.py; }
+step_ensemble-long() { ensembles {scenario,reconfig,sessions,mixed,folders,healing,disks,addresses,peers,secure,tickets,answers,failover,pipelined,long_requests,undecided}.py; }
 step_runbooks() {
     local release
     release="$(compat-tests/stress/partial/programs.sh release)" && RELEASE_PROGRAM="${release% server}" ensembles {runbooks,histories}.py &&
