@@ -323,7 +323,8 @@ impl Site {
         self.ask(n, |arbiter, facts| arbiter.sync_begins(facts, is_diff));
 
         // The model has no fingerprints. A real learner finds this at NEWLEADER, and begins a dispute.
-        let is_disputed = is_diff && !theirs.contains(&own) && self.ledger.may_lack_proof() && own.is_from_snapshot;
+        let lacks_proof = self.ledger.may_lack_proof() && (own.is_from_snapshot || theirs.is_from_snapshot);
+        let is_disputed = is_diff && !theirs.contains(&own) && lacks_proof;
 
         // Without a record of a standalone run, only the digests show that.
         if is_diff && !theirs.contains(&own) && !self.ledger.has_unmarked_run && !is_disputed {
@@ -339,7 +340,10 @@ impl Site {
         }
         let is_continued = is_diff && theirs.contains(&own);
         self.directory(n).history = if is_continued { own.continued_by(&theirs) } else { theirs.under_snapshot() };
-        if !is_disputed {
+        if is_disputed {
+            // The model lets the leader win, where real members ask a majority, so it cannot judge these writes.
+            self.ledger.given_up |= own.writes;
+        } else {
             self.check_kept(n, &own);
         }
 
