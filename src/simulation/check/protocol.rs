@@ -56,6 +56,8 @@ pub struct RoleView {
     has_disputed_tree: bool,
     /// How many transactions it had applied when it stopped serving in its previous role.
     served: Option<usize>,
+    /// What `applied` was when the member stopped serving in this role.
+    last_applied: Option<usize>,
     /// The end of the log when it began to serve. After a SNAP sync, digests are compared only from there on.
     pub(super) synced: Zxid,
 }
@@ -202,7 +204,7 @@ impl Check<'_> {
             }
         }
         if !p.is_in_epoch() {
-            p.role.applied = None;
+            p.role.last_applied = p.role.applied.take().or(p.role.last_applied);
         } else if p.role.applied.is_none() && !p.role.is_aborted() {
             self.begins_to_serve(p);
         }
@@ -312,7 +314,7 @@ impl Check<'_> {
                 p.role = RoleView {
                     stop: p.role.stop,
                     has_disputed_tree: p.role.has_seen_mismatch,
-                    served: p.role.applied,
+                    served: p.role.last_applied,
                     ..self.new_role()
                 };
             }
