@@ -117,7 +117,8 @@ super::tls_table::with_tls_keys! { [
 }
 methods {
     request_rate_delay: bool = Key::prop("requestRate.delay", Truth, "false", Now),
-        "Delay requests above a rate limit instead of rejecting them. The connections take turns.";
+        "Delay requests above a rate limit instead of rejecting them. Connections that share a limit are served in \
+         turn.";
     blocked_clients: Vec<String> = Key::prop("blockedClients", List, "", Now).otherwise("none"),
         "Addresses, networks and identities that may not connect, such as 10.0.0.7, 10.1.0.0/16 or sasl:bob.";
     multi_read_max_ops: i32 = Key::prop("multiRead.maxOps", IntOrDefault, "0", Now),
@@ -136,8 +137,8 @@ methods {
         "Memory for recent changes, from which a client with persistent watches gets the events that it missed while \
          it was disconnected. 0 turns this off, and such events are lost as in Apache ZooKeeper.";
     watch_catch_up_skip_received: bool = Key::prop("watchCatchUp.skipReceived", Bool, "true", Now),
-        "Do not repeat watch events that a client has received, judging by its later pings. If false, a client that \
-         reconnects gets every event after its last reply.";
+        "When a client reconnects, do not repeat the watch events that its later pings show it has received. If \
+         false, the server sends every event since the last reply that the client received.";
     sequence_overflow_refuse: bool = Key::prop("sequenceOverflow.refuse", Bool, "true", Now),
         "Reject a sequential create with BadArguments when the parent's counter has reached 2147483647. If false, that \
          number is assigned repeatedly, as in Apache ZooKeeper. The leader's setting applies.";
@@ -197,7 +198,9 @@ methods {
 }
 "Transaction log and snapshots" {
     snap_count: i32 = Key::prop("snapCount", IntOrDefault, "100000", Now).bound(RaisedTo(2)),
-        "Transactions between snapshots. The actual number is random, between half of this value and this value. Unless it is set, it grows with the tree: one for each 500 bytes of the newest snapshot, from 100000 up to 4000000.";
+        "Transactions between snapshots. The actual number is random, between half of this value and this value. If \
+         the key is not set, the server uses the size of the newest snapshot in bytes divided by 500, but at least \
+         100000 and at most 4000000.";
     snap_size_limit_kb: i64 = Key::prop("snapSizeLimitInKb", IntOrDefault, "4194304", Now).unit(Kilobytes),
         "Transaction log bytes between snapshots, randomized like snapCount; 0 or less means unlimited.";
     prealloc_size_kb: i64 = Key::prop("preAllocSize", DecimalOrDefault, "65536", Now).unit(Kilobytes),
@@ -224,9 +227,10 @@ methods {
         "Start from transaction logs without any snapshot. Only for data directories written by ZooKeeper 3.4 or \
          older.";
     accept_damage: bool = Key::prop("txnLog.acceptDamage", Truth, "false", Now),
-        "Let a standalone server start with a damaged or incomplete transaction log, and accept the loss of data. Use \
-         it for one start, after copying the data directory. On a member of an ensemble it \
-         accepts only a digest mismatch, or logs that end inside the snapshot.";
+        "Let a standalone server start with a damaged or incomplete transaction log, and accept the loss of data. \
+         Copy the data directory first, and set the key for one start only. A member of an ensemble still does not \
+         accept a damaged log. It accepts a digest mismatch, or logs that end before the last transaction in its \
+         snapshot.";
     digest_enabled: bool = Key::prop("digest.enabled", Truth, "true", Now),
         "Maintain a digest of the data tree, and compare it with the digests in logs, snapshots and proposals.";
     serialize_last_processed_zxid_enabled: bool = Key::prop("serializeLastProcessedZxid.enabled", Truth, "true", Now),
@@ -328,7 +332,7 @@ methods {
          line.";
     audit_file_size_kb: i64 = Key::prop("audit.fileSizeInKb", IntOrDefault, "10240", Now).unit(Kilobytes)
         .bound(RaisedTo(1)),
-        "Size at which audit.file is rotated to audit.file.1, and that to audit.file.2.";
+        "Size at which audit.file is rotated. The rotated files have the suffixes .1, .2 and so on, newest first.";
     audit_file_count: i32 = Key::prop("audit.fileCount", IntOrDefault, "10", Now).bound(RaisedTo(1)),
         "Number of rotated audit files to keep.";
     admin_enable_server: bool = Key::prop("admin.enableServer", UnlessFalse, "true", Now),
@@ -369,19 +373,22 @@ methods {
     admin_log_level_enabled: bool = Key::prop("admin.logLevel.enabled", Truth, "true", Now),
         "Enable the admin command log_level.";
     admin_require_administrator: bool = Key::prop("admin.requireAdministrator", Truth, "false", Now),
-        "Take the privileged commands of the admin port only from the super user, or from a digest or ip identity to \
+        "Restrict the privileged commands of the admin port to the super user, and to digest or ip identities to \
          which the ACL of / grants ADMIN.";
     status_report_enabled: bool = Key::prop("statusReport.enabled", Truth, "true", Now),
-        "Tell oxkeeper status and the other members' web pages the server list, digests and free disk space, on the client \
-         port. If clients must authenticate, this is done only if the key is set explicitly.";
+        "Serve the status report on the client port, without authentication. It gives oxkeeper status and the web \
+         page the server list, digests and free disk space. If clients must authenticate, the report omits these \
+         details unless you set this key explicitly.";
 }
 "TLS for clients" {
     client_cert_reload: bool = Key::prop("client.certReload", Truth, "false", JvmOnly),
         "Reload changed key stores and trust stores at run time. Oxkeeper always does.";
     fips_mode: bool = Key::prop("fips-mode", Truth, "true", Now),
-        "With true, a member uses no reverse DNS to verify a member that it connects to, the shell requires a \
-         certificate to name the host as it was typed, and oxkeeper 4lw and top skip the check, as Apache's tools do. \
-         With false, the IP address may match in these tools. Members verify host names in both modes.";
+        "Selects Apache ZooKeeper's rules for host name verification. It does not enable FIPS-validated cryptography. \
+         If true, a member uses no reverse DNS to verify a member that it connects to. The shell then requires the \
+         server's certificate to name the host as you typed it, and oxkeeper 4lw and top do not verify the name. If \
+         false, these tools require the certificate to name the host or its IP address. Members verify host names in \
+         both modes.";
     ssl_key_store_location: Option<PathBuf> = Key::prop("ssl.keyStore.location", Path, "", Now),
         "File with the server's key and certificates.";
     ssl_key_store_password: Option<SecretText> = Key::prop("ssl.keyStore.password", Secret, "", Now),
@@ -390,7 +397,7 @@ methods {
         "File that holds the password of the key store.";
     ssl_key_store_type: Option<StoreType> = Key::prop("ssl.keyStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of the key store.";
+        "Type of the key store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     ssl_trust_store_location: Option<PathBuf> = Key::prop("ssl.trustStore.location", Path, "", Now),
         "File with the trusted certificates.";
     ssl_trust_store_password: Option<SecretText> = Key::prop("ssl.trustStore.password", Secret, "", Now),
@@ -399,7 +406,7 @@ methods {
         "File that holds the password of the trust store.";
     ssl_trust_store_type: Option<StoreType> = Key::prop("ssl.trustStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of the trust store.";
+        "Type of the trust store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     ssl_protocol: String = Key::prop("ssl.protocol", Text, "TLSv1.3", Now),
         "If set explicitly, the only TLS version that the client port accepts. Ignored if ssl.enabledProtocols is set.";
     ssl_enabled_protocols: Vec<String> =
@@ -412,7 +419,8 @@ methods {
     ssl_hostname_verification: bool = Key::prop("ssl.hostnameVerification", Truth, "true", Now),
         "Verify host names in certificates.";
     ssl_client_hostname_verification: bool = Key::prop("ssl.clientHostnameVerification", Truth, "false", Now),
-        "Verify that a client's certificate names its IP address, or with ssl.allowReverseDnsLookup its host.";
+        "Verify that a client's certificate names the client's IP address. With ssl.allowReverseDnsLookup, the \
+         certificate may name the client's host instead.";
     ssl_allow_reverse_dns_lookup: bool = Key::prop("ssl.allowReverseDnsLookup", Truth, "false", Now),
         "Use reverse DNS when an IP address is not in the certificate.";
     ssl_crl: bool = Key::prop("ssl.crl", Truth, "false", Now),
@@ -578,7 +586,8 @@ methods {
     leader_max_time_to_wait_for_epoch_ms: Millis =
         Key::prop("leader.maxTimeToWaitForEpoch", IntOrDefault, "-1", Now)
         .unit(Milliseconds),
-        "Time that a new leader waits for the epoch if a voter is LOOKING again; -1 means 1 s from that vote.";
+        "Time that a new leader waits for a quorum to agree on the epoch, if one of its voters has returned to \
+         LOOKING. With -1, the leader waits for 1 s after that voter's new vote.";
     leader_ack_logging_frequency: i32 = Key::prop("leader.ackLoggingFrequency", IntOrDefault, "1000", Now),
         "Measure the latency of one in this many ACKs.";
     leader_close_socket_async: bool = Key::prop("leader.closeSocketAsync", Truth, "false", JvmOnly),
@@ -634,7 +643,7 @@ methods {
     ssl_quorum_key_store_type: Option<StoreType> =
         Key::prop("ssl.quorum.keyStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of the key store.";
+        "Type of the key store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     ssl_quorum_trust_store_location: Option<PathBuf> = Key::prop("ssl.quorum.trustStore.location", Path, "", Now),
         "File with the trusted certificates.";
     ssl_quorum_trust_store_password: Option<SecretText> =
@@ -646,7 +655,7 @@ methods {
     ssl_quorum_trust_store_type: Option<StoreType> =
         Key::prop("ssl.quorum.trustStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of the trust store.";
+        "Type of the trust store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     ssl_quorum_protocol: String = Key::prop("ssl.quorum.protocol", Text, "TLSv1.3", Fixed),
         "TLS version.";
     ssl_quorum_enabled_protocols: Vec<String> = Key::prop("ssl.quorum.enabledProtocols", List, "", Now)

@@ -10,78 +10,79 @@ methods {
         "Key store of the client commands, instead of ssl.keyStore.";
     ssl_client_key_store_password: Option<SecretText> =
         Key::prop("ssl.client.keyStore.password", Secret, "", Now),
-        "Password of that store.";
+        "Password of the key store.";
     ssl_client_key_store_password_path: Option<PathBuf> =
         Key::prop("ssl.client.keyStore.passwordPath", Path, "", Now),
-        "File that holds the password of that store.";
+        "File that holds the password of the key store.";
     ssl_client_key_store_type: Option<StoreType> =
         Key::prop("ssl.client.keyStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of that store.";
+        "Type of the key store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     ssl_server_trust_store_location: Option<PathBuf> =
         Key::prop("ssl.server.trustStore.location", Path, "", Now),
         "Trust store for the certificates of clients, instead of ssl.trustStore.";
     ssl_server_trust_store_password: Option<SecretText> =
         Key::prop("ssl.server.trustStore.password", Secret, "", Now),
-        "Password of that store.";
+        "Password of the trust store.";
     ssl_server_trust_store_password_path: Option<PathBuf> =
         Key::prop("ssl.server.trustStore.passwordPath", Path, "", Now),
-        "File that holds the password of that store.";
+        "File that holds the password of the trust store.";
     ssl_server_trust_store_type: Option<StoreType> =
         Key::prop("ssl.server.trustStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of that store.";
+        "Type of the trust store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     ssl_quorum_client_key_store_location: Option<PathBuf> =
         Key::prop("ssl.quorum.client.keyStore.location", Path, "", Now),
         "Key store for connections to other members, instead of ssl.quorum.keyStore.";
     ssl_quorum_client_key_store_password: Option<SecretText> =
         Key::prop("ssl.quorum.client.keyStore.password", Secret, "", Now),
-        "Password of that store.";
+        "Password of the key store.";
     ssl_quorum_client_key_store_password_path: Option<PathBuf> =
         Key::prop("ssl.quorum.client.keyStore.passwordPath", Path, "", Now),
-        "File that holds the password of that store.";
+        "File that holds the password of the key store.";
     ssl_quorum_client_key_store_type: Option<StoreType> =
         Key::prop("ssl.quorum.client.keyStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of that store.";
+        "Type of the key store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     ssl_quorum_server_trust_store_location: Option<PathBuf> =
         Key::prop("ssl.quorum.server.trustStore.location", Path, "", Now),
         "Trust store for connections from other members, instead of ssl.quorum.trustStore.";
     ssl_quorum_server_trust_store_password: Option<SecretText> =
         Key::prop("ssl.quorum.server.trustStore.password", Secret, "", Now),
-        "Password of that store.";
+        "Password of the trust store.";
     ssl_quorum_server_trust_store_password_path: Option<PathBuf> =
         Key::prop("ssl.quorum.server.trustStore.passwordPath", Path, "", Now),
-        "File that holds the password of that store.";
+        "File that holds the password of the trust store.";
     ssl_quorum_server_trust_store_type: Option<StoreType> =
         Key::prop("ssl.quorum.server.trustStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of that store.";
+        "Type of the trust store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
 }
 "TLS for metrics" {}
 methods {
     metrics_https_port: Option<u16> = Key::prop("metricsProvider.httpsPort", Int, "", Now).otherwise("no HTTPS port"),
-        "HTTPS port of the Prometheus endpoint. With it, httpPort has no default. If the two are equal, the port accepts both.";
+        "HTTPS port of the Prometheus endpoint. If it is set, plain HTTP is off unless you also set \
+         metricsProvider.httpPort. If the two ports are equal, that port accepts both protocols.";
     metrics_key_store_location: Option<PathBuf> =
         Key::prop("metricsProvider.ssl.keyStore.location", Path, "", Now),
         "File with the key and certificates of the HTTPS port.";
     metrics_key_store_password: Option<SecretText> =
         Key::prop("metricsProvider.ssl.keyStore.password", Secret, "", Now),
-        "Password of that store.";
+        "Password of the key store.";
     metrics_key_store_type: Option<StoreType> =
         Key::prop("metricsProvider.ssl.keyStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of that store.";
+        "Type of the key store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     metrics_trust_store_location: Option<PathBuf> =
         Key::prop("metricsProvider.ssl.trustStore.location", Path, "", Now),
         "File with the trusted certificates of the HTTPS port.";
     metrics_trust_store_password: Option<SecretText> =
         Key::prop("metricsProvider.ssl.trustStore.password", Secret, "", Now),
-        "Password of that store.";
+        "Password of the trust store.";
     metrics_trust_store_type: Option<StoreType> =
         Key::prop("metricsProvider.ssl.trustStore.type", ChoiceOrEmpty(StoreType::WORDS), "", Now)
         .otherwise("from the file extension"),
-        "Type of that store.";
+        "Type of the trust store. BCFKS is not supported: convert such a store to PKCS12 or PEM.";
     metrics_need_client_auth: bool = Key::prop("metricsProvider.ssl.need.client.auth", Truth, "true", Now),
         "Require a client certificate.";
     metrics_want_client_auth: bool = Key::prop("metricsProvider.ssl.want.client.auth", Truth, "true", Now),
