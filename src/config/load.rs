@@ -94,11 +94,8 @@ autopurge.purgeInterval=1
 4lw.commands.whitelist=srvr,ruok,stat,mntr,conf,cons,dump,envi,isro,wchs,otop,wcnt
 ";
 
-/// The end of the warning about an invalid value that is replaced by the default.
-pub(super) const DEFAULT_IS_USED: &str = "; the default is used";
-
 /// The start of the warning about an unknown key.
-pub(super) const NOT_KNOWN: &str = "is not known and has no effect";
+const NOT_KNOWN: &str = "is not known and has no effect";
 
 /// Where the exact `autopurge.purgeInterval` is kept if it has a unit. Its field holds whole hours.
 pub(super) const PURGE_INTERVAL_MS: &str = "zookeeper.autopurge.purgeIntervalInMs";
@@ -218,13 +215,17 @@ impl Config {
         self.more.origins.contains_key(name)
     }
 
-    /// Whether the key is set, and has not fallen back to its default. The warning is the only record of that, because
-    /// a new field in [`More`] would break programs that construct it.
+    /// Whether the key, which must be a system property, is set and has not fallen back to its default.
     pub(crate) fn has_valid_value(&self, name: &str) -> bool {
-        let Some(origin) = self.more.origins.get(name) else { return false };
-        !self.more.notes.iter().any(|note| {
-            note.key.as_deref() == Some(name) && note.line == origin.line() && note.text.ends_with(DEFAULT_IS_USED)
-        })
+        let property = Entry::find(name).and_then(|entry| entry.key.system_property());
+        let text = property.and_then(|property| self.more.system.get(&*property));
+
+        self.is_said(name) && text.is_some_and(|text| fallback_reason(name, text.expose()).is_none())
+    }
+
+    /// Whether a line of this configuration's file has an unknown key.
+    pub(super) fn is_unknown(&self, line: &Property) -> bool {
+        Entry::find(&line.key).is_none() && (self.more.unknown.contains_key(&line.key) || is_metrics_tls_key(&line.key))
     }
 
     fn apply_system_properties(&mut self, system: &SystemProperties) -> Result<(), ConfigError> {
@@ -311,9 +312,10 @@ impl Config {
                     let text = format!("has no effect in zoo.cfg; pass it to the process as -D{}={value}", line.key);
                     self.note(Loudness::Warn, &line.key, Some(line.line), text);
                 }
-                Some(entry) => self
-                    .set(entry, &line.value, Origin::Line(line.line))
-                    .map_err(|error| error.at_line(Some(line.line)))?,
+                Some(entry) => {
+                    self.set(entry, &line.value, Origin::Line(line.line))
+                        .map_err(|error| error.at_line(Some(line.line)))?;
+                }
                 None if Ensemble::owns(&line.key) || line.key == "version" => {}
                 None if self.apply_family_key(&line.key, &line.value, Some(line.line)) => {}
                 None => self.record_unknown(line, secrets.contains(&*line.key)),
@@ -341,7 +343,7 @@ impl Config {
             self.more.super_users.insert(key.to_owned(), value);
         } else if let (Some(name), Some(_)) = (key.strip_prefix(METRICS.prefix), line) {
             self.note_no_effect(METRICS.applies, key, line);
-            if name.starts_with("ssl.") {
+            if is_metrics_tls_key(key) {
                 self.warn_of_unknown(key, line);
             }
             self.more.metrics_properties.insert(name.to_owned(), value);
@@ -369,7 +371,7 @@ impl Config {
     }
 
     /// Parses and stores the value of a key. An invalid value falls back to the default if it does so in Java.
-    fn set(&mut self, entry: &'static Entry, text: &str, origin: Origin) -> Result<(), ConfigError> {
+    fn set(&mut self, entry: &'static Entry, text: &str, origin: Origin) -> Result<Stored, ConfigError> {
         let key = &entry.key;
         let line = origin.line();
         if let Some(ms) = duration_ms(text).filter(|_| key.name == name::autopurge_purge_interval_hours) {
@@ -378,7 +380,7 @@ impl Config {
         }
         // In ZooKeeper 3.10, -1 disables the port.
         if text == "-1" && [name::metrics_http_port, name::metrics_https_port].contains(&key.name) {
-            return Ok(());
+            return Ok(Stored::Given);
         }
         let reading = match (key.source, key.reading, line) {
             (Source::Both, Reading::Bool, None) => Reading::Truth,
@@ -389,6 +391,9 @@ impl Config {
             Reading::ChoiceOrEmpty(_) if text.is_empty() => key.default_value(),
             _ => reading.read(text),
         };
+
+        let mut stored = Stored::Given;
+        self.keep_lenient_text(key, text);
         match value.and_then(|value| set(self, value.clone()).map(|()| value)) {
             Ok(value) if text != key.default => self.keep_in_bounds(entry, value, line)?,
             Ok(_) => {}
@@ -396,7 +401,10 @@ impl Config {
                 key.default_value()
                     .and_then(|value| set(self, value))
                     .map_err(|why| ConfigError::key(key.name, why))?;
-                self.note(Loudness::Warn, key.name, line, format!("{why}{DEFAULT_IS_USED}"));
+                // For a key without a field, storing the default has replaced the text.
+                self.keep_lenient_text(key, text);
+                self.note(Loudness::Warn, key.name, line, format!("{why}; the default is used"));
+                stored = Stored::Default { why };
             }
             Err(why) if reading == Reading::Address => {
                 return Err(invalid_value(key, line, why).exit_with(exit_unresolved(text)));
@@ -413,7 +421,14 @@ impl Config {
             self.note_no_effect(key.applies, key.name, line);
         }
         self.more.origins.insert(key.name, origin);
-        Ok(())
+        Ok(stored)
+    }
+
+    /// As in Java, the system property of a key that can fall back to its default has the text that the user gave.
+    fn keep_lenient_text(&mut self, key: &Key, text: &str) {
+        if let Some(property) = key.system_property().filter(|_| key.reading.falls_back()) {
+            self.more.system.insert(property.into_owned(), Secret::new(text));
+        }
     }
 
     fn keep_in_bounds(&mut self, entry: &Entry, value: Value, line: Option<usize>) -> Result<(), ConfigError> {
@@ -438,6 +453,24 @@ impl Config {
         };
         self.note(loudness, key, line, text);
     }
+}
+
+/// Which value a key has received.
+enum Stored {
+    Given,
+    Default { why: String },
+}
+
+/// Why the key `name` would take its default in place of `text`, if it would.
+pub(super) fn fallback_reason(name: &str, text: &str) -> Option<String> {
+    match Config::default().set(Entry::find(name)?, text, Origin::Argument).ok()? {
+        Stored::Given => None,
+        Stored::Default { why } => Some(why),
+    }
+}
+
+fn is_metrics_tls_key(key: &str) -> bool {
+    key.strip_prefix(METRICS.prefix).is_some_and(|name| name.starts_with("ssl."))
 }
 
 pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ConfigError> {

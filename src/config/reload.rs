@@ -9,7 +9,7 @@ use super::client_limits::LISTS;
 use super::error::{ConfigError, Loudness};
 use super::families::{AUTH_PROVIDER, SUPER_USER};
 use super::keys::{Applies, Entry, Key, Source, copy_property};
-use super::load::{DEFAULT_IS_USED, NOT_KNOWN, PURGE_INTERVAL_MS};
+use super::load::{PURGE_INTERVAL_MS, fallback_reason};
 use super::servers::Ensemble;
 use super::system::SystemProperties;
 use super::table::{Config, ENTRIES, name};
@@ -139,21 +139,23 @@ impl ConfigFile {
     fn warnings(&self, config: &Config, is_forced: bool) -> Result<Vec<String>, ConfigError> {
         let old_notes = BTreeSet::from_iter(self.latest.more.notes.iter().map(|note| (&note.key, &note.text)));
         let old_lines = lines(&self.latest);
-        let added = config.properties().entries.into_iter().filter(|line| !old_lines.contains_key(&line.key));
-        let added = BTreeSet::from_iter(added.map(|line| Some(line.line)));
+        let properties = config.properties();
+        let new_lines = BTreeMap::from_iter(properties.entries.iter().map(|line| (Some(line.line), line)));
 
         let mut warnings = Vec::new();
         for note in config.more.notes.iter().filter(|note| note.loudness >= Loudness::Warn) {
             let error = |why: &str| ConfigError { key: note.key.clone(), line: note.line, ..ConfigError::new(why) };
-            let is_added = added.contains(&note.line);
-            if is_added && note.text.starts_with(NOT_KNOWN) && !is_forced {
+            let line = new_lines.get(&note.line);
+            let added = line.filter(|line| !old_lines.contains_key(&line.key));
+            if added.is_some_and(|line| config.is_unknown(line)) && !is_forced {
                 return Err(error(&format!("{} (correct the line, or use --force)", note.text)));
             }
 
             let is_of_list = note.key.as_deref().is_some_and(|key| LISTS.contains(&key));
-            if is_added || is_of_list || !old_notes.contains(&(&note.key, &note.text)) {
-                if let Some(why) = note.text.strip_suffix(DEFAULT_IS_USED) {
-                    return Err(error(why));
+            if added.is_some() || is_of_list || !old_notes.contains(&(&note.key, &note.text)) {
+                let applied = line.filter(|line| config.line_of(&line.key) == note.line);
+                if let Some(why) = applied.and_then(|line| fallback_reason(&line.key, &line.value)) {
+                    return Err(error(&why));
                 }
                 warnings.push(note.to_string());
             }
@@ -254,6 +256,15 @@ mod tests {
 
     fn shown(changes: &[Change]) -> Vec<String> {
         changes.iter().map(|Change { key, from, to }| format!("{key} {from} {to}")).collect()
+    }
+
+    #[test]
+    fn a_corrected_value_counts_as_chosen() {
+        let key = "multiRead.maxResponseBytes";
+        for (value, is_valid) in [("abc", false), ("5000", true)] {
+            let (config, _) = reload(&format!("{key}=abc\n"), &format!("{key}={value}\n")).unwrap();
+            assert_eq!(config.has_valid_value(key), is_valid, "{value}");
+        }
     }
 
     #[test]

@@ -139,6 +139,7 @@ fn an_invalid_lenient_number_falls_back_with_a_warning() {
     // zoo.cfg takes precedence even if its value is invalid.
     let config = with_system("snapCount=abc", &[("zookeeper.snapCount", "5")]);
     assert_eq!(config.snap_count, 100_000);
+    assert!(!config.has_valid_value("snapCount"));
     let config = load("snapshot.compression.method=zip");
     assert_eq!(config.snapshot_compression, SnapshotCompression::None);
     warns(&config, "snapshot.compression.method", "gz, snappy");
