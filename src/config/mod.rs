@@ -17,6 +17,7 @@ mod membership;
 mod mistakes;
 mod properties;
 mod redacted;
+mod released;
 mod reload;
 mod rules;
 mod sample;

@@ -10,6 +10,7 @@ use super::error::ConfigError;
 use super::families::{GROUP, SERVER, WEIGHT};
 use super::keys::Entry;
 use super::properties::Property;
+use super::released::LineAdditions;
 use super::value::{PeerType, shown, whole_number};
 
 /// An error in a membership line or a quorum configuration.
@@ -35,16 +36,15 @@ pub(super) fn number(text: &str) -> Result<i64, Flaw> {
 
 /// An unresolved host name, or an IP address, from a `server.N` line.
 #[derive(Clone, Debug, Eq)]
-pub struct Host(
-    String,
-    /// The storage of [`Member::secure_client`]. `Member` has only public fields, so a new one would break callers.
-    Option<Box<ClientAddress>>,
-);
+pub struct Host {
+    name: String,
+    pub(super) additions: LineAdditions,
+}
 
 impl PartialEq for Host {
     /// Ignores case, as Java's `InetSocketAddress` does.
     fn eq(&self, other: &Host) -> bool {
-        self.0.eq_ignore_ascii_case(&other.0)
+        self.name.eq_ignore_ascii_case(&other.name)
     }
 }
 
@@ -52,26 +52,28 @@ impl Host {
     fn parse(text: &str) -> Self {
         // An IPv6 address may have a zone id, such as `%eth0`.
         let (address, interface) = text.split_at(text.find('%').unwrap_or(text.len()));
-        match super::address_literal(address) {
-            Some(address) => Self(java_address(address) + interface, None),
-            None if text.is_empty() => Self("localhost".into(), None),
-            None => Self(text.to_owned(), None),
-        }
+        let name = match super::address_literal(address) {
+            Some(address) => java_address(address) + interface,
+            None if text.is_empty() => "localhost".into(),
+            None => text.to_owned(),
+        };
+        Self { name, additions: LineAdditions::default() }
     }
 
     /// The name or address, without brackets.
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.name
     }
 
     /// Returns true for the wildcard addresses `0.0.0.0` and `::`.
     pub fn is_any(&self) -> bool {
-        self.0.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
+        self.name.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
     }
 
     /// Returns true for `localhost` and for loopback addresses. Does not resolve names.
     pub fn is_loopback(&self) -> bool {
-        self.0.eq_ignore_ascii_case("localhost") || self.0.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+        self.name.eq_ignore_ascii_case("localhost")
+            || self.name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
     }
 
     /// A wildcard or loopback address means another machine on each machine that reads it.
@@ -82,7 +84,7 @@ impl Host {
 
 impl fmt::Display for Host {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.contains(':') { write!(out, "[{}]", self.0) } else { out.write_str(&self.0) }
+        if self.name.contains(':') { write!(out, "[{}]", self.name) } else { out.write_str(&self.name) }
     }
 }
 
@@ -156,11 +158,6 @@ impl PartialEq for Member {
 }
 
 impl Member {
-    /// The client address for TLS, if the line carries one (ZooKeeper 3.10).
-    pub fn secure_client(&self) -> Option<&ClientAddress> {
-        self.addresses.first()?.host.1.as_deref()
-    }
-
     /// Whether the member `reader` would reach its own machine at this line's addresses, and not this member. That happens
     /// when the line that a server has for itself spreads to the others.
     pub(crate) fn is_misleading_for(&self, reader: &Member) -> bool {
@@ -177,15 +174,9 @@ impl Member {
     pub(crate) fn keep_hosts_of(&mut self, known: &Member) {
         for (at, known) in self.addresses.iter_mut().zip(&known.addresses) {
             if !at.host.identifies_a_machine() && known.host.identifies_a_machine() {
-                at.host.0.clone_from(&known.host.0);
+                at.host.name.clone_from(&known.host.name);
             }
         }
-    }
-
-    /// The same line without a secure client address, as ZooKeeper 3.9 can read it.
-    pub(crate) fn without_secure_client(mut self) -> Member {
-        self.addresses.iter_mut().for_each(|address| address.host.1 = None);
-        self
     }
 
     /// Reads the value of a `server.N` line: `host:port:port[:role][|...][;[[host:]port][;[host:]securePort]]`.
@@ -206,12 +197,12 @@ impl Member {
         let [client, secure] = clients.map(|text| {
             text.filter(|text| !text.is_empty()).map(|text| client_address(text).ok_or_else(form)?).transpose()
         });
-        let (client, secure) = (client?, secure?.map(Box::new));
+        let (client, secure) = (client?, secure?);
         let mut role = None;
         let mut addresses = Vec::new();
         for piece in servers.trim_end_matches('|').split('|') {
-            let parts = host_and_parts(piece).filter(|(_, parts)| matches!(parts.len(), 2 | 3)).ok_or_else(form)?;
-            let (host, ports) = (Host(parts.0.0, secure.clone()), parts.1);
+            let (host, ports) =
+                host_and_parts(piece).filter(|(_, parts)| matches!(parts.len(), 2 | 3)).ok_or_else(form)?;
             let address = MemberAddress { host, quorum_port: port(ports[0])?, election_port: port(ports[1])? };
             if address.quorum_port == address.election_port {
                 let why = format!("quorum port and election port are both {}; they must differ", address.quorum_port);
@@ -228,7 +219,7 @@ impl Member {
                 addresses.push(address);
             }
         }
-        Ok(Self { id, addresses, role: role.unwrap_or(PeerType::Participant), client })
+        Ok(Self { id, addresses, role: role.unwrap_or(PeerType::Participant), client }.with_secure_client(secure))
     }
 }
 

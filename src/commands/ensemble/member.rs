@@ -137,7 +137,7 @@ impl Joiner {
     pub(super) fn line(&self, member: &Member, status: &Status) -> Result<Member, Failure> {
         let is_usual = status.ensemble.members.values().any(|other| other.secure_client().is_some());
         if member.secure_client().is_none() || !is_usual && !self.secure_port_in_line {
-            return Ok(member.clone().without_secure_client());
+            return Ok(member.clone().with_secure_client(None));
         }
         let is_old_java = |one: &&MemberStatus| {
             let minor =
