@@ -10,9 +10,9 @@ use super::role::{Role, Stage};
 use super::session_expiry::log_expiry_by_leader;
 use super::{Output, Settings, SharedTree};
 use crate::mutant::{self, Mutant};
+use crate::reactor::messages::{Delivery, Item};
 use crate::reactor::{
-    CloseReason, Common, Delivery, Item, Listings, ReadRequest, WaitingRead, execute, keeper, put_write_reply,
-    reactors_in,
+    CloseReason, Common, Listings, ReadRequest, WaitingRead, execute, keeper, put_write_reply, reactors_in,
 };
 use crate::state::engine::{ConnectionKey, Engine};
 use crate::state::tree::{Change, Outcome, Tree};
@@ -216,7 +216,7 @@ impl Applier {
             let request = ReadRequest { xid, op, body, session, identities, field_max, refused };
             let start = delivery.bytes.len();
 
-            if delivery.read_ahead_behind(undelivered, tree, &engine.rules().policy, number, read, &request) {
+            if delivery.read_ahead(undelivered, tree, &engine.rules().policy, number, read, &request) {
                 // The read may register a watch, so the reactor must receive all later changes, including those of this
                 // batch.
                 cx.shared.common().expecting_watches.insert(reactor);

@@ -3,9 +3,9 @@
 
 use super::auditing::{OrphanedWrites, split_reply};
 use super::limits::SMALL_REPLY;
-use super::messages::CloseReasons;
+use super::messages::{Delivery, Item};
 use super::queue::PendingWrite;
-use super::{CloseReason, Delivery, Item, Number, Reactor, Turn, keeper, statistics};
+use super::{CloseReason, Number, Reactor, Turn, keeper, statistics};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
 use crate::wire::proto::{ErrorCode, Zxid};
@@ -56,9 +56,7 @@ impl Reactor {
     }
 
     fn process_delivery(&mut self, tree: &Tree, delivery: Delivery, now_ms: i64, turn: &mut Turn) {
-        let mut reasons = CloseReasons::new(&delivery.bytes);
         for item in delivery.items {
-            reasons.skip_reply(&item);
             match item {
                 Item::Change(change) => self.process_change(tree, change, now_ms, turn),
                 Item::Written { number, bytes, xid, zxid, close } => {
@@ -120,8 +118,8 @@ impl Reactor {
                         turn,
                     );
                 }
-                Item::CloseAll => self.close_all(reasons.take(), now_ms, turn),
-                Item::Close { number } => self.close_within_lease(number, reasons.take(), now_ms, turn),
+                Item::CloseAll(reason) => self.close_all(reason, now_ms, turn),
+                Item::Close { number, reason } => self.close_within_lease(number, reason, now_ms, turn),
             }
         }
     }

@@ -1,7 +1,8 @@
 //! The body of the fuzz targets `connection` and `keeper`: one connection through a reactor, an engine and a tree.
 
 use super::keeper::{Extensions, put_reply};
-use crate::reactor::{Delivery, Item, Number, Reactor, ReadRequest, Turn, Wanted, put_write_reply};
+use crate::reactor::messages::{Delivery, Item};
+use crate::reactor::{Number, Reactor, ReadRequest, Turn, Wanted, put_write_reply};
 use crate::state::engine::{Engine, Prepared, Request};
 use crate::state::tree::{Outcome, Tree};
 use crate::wire::proto::txn::{Txn, TxnRecord};
@@ -48,7 +49,7 @@ pub fn run(mut reactor: Reactor, mut engine: Engine, tree: &mut Tree, pieces: &[
                     let Request { session, identities, .. } = write;
                     let (xid, op, body, refused) = (read.xid, read.op, &*read.body, read.refused);
                     let request = ReadRequest { xid, op, body, session, identities, field_max, refused };
-                    delivery.read_ahead_behind(0, tree, &settings.policy, number, read, &request);
+                    delivery.read_ahead(0, tree, &settings.policy, number, read, &request);
                 }
                 let reply = apply(tree, &write, &record, &mut delivery);
                 engine.applied(tree.zxid());

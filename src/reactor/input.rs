@@ -4,6 +4,7 @@
 
 use super::connection::{Connection, State};
 use super::limits::{Limits, TIGHT_INPUT};
+use super::messages::Delivery;
 use super::oversize::{Oversize, Verdict};
 use super::set_watches::is_set_watches;
 use super::work::{self, ITERATION_WORK, REQUEST_WORK};
@@ -128,7 +129,7 @@ impl Reactor {
     pub(crate) fn run(
         &mut self,
         tree: &Tree,
-        mut deliveries: Vec<super::Delivery>,
+        mut deliveries: Vec<Delivery>,
         input: Option<(Number, &[u8])>,
         load: usize,
         now_ms: i64,

@@ -60,10 +60,10 @@ pub enum Wanted {
 
 /// A batch of results from the member core to one reactor.
 #[derive(Debug, Default)]
-pub struct Delivery {
+pub(crate) struct Delivery {
     /// The results, in the order in which the transactions were applied.
     pub items: Vec<Item>,
-    /// Reply frames that the items point into, and one byte with the reason of each close, in the order of the items.
+    /// Reply frames that the items point into.
     pub bytes: Vec<u8>,
 }
 
@@ -71,21 +71,11 @@ impl Delivery {
     /// Executes a read that a later write of its connection has *carried* to the member core (see `queue.rs`), just
     /// before that write is applied (ORDER-2). Returns true if the read uses the watch tables, in which case the
     /// reactor must be sent all later changes.
-    pub fn read_ahead(
-        &mut self,
-        tree: &Tree,
-        policy: &Policy,
-        number: Number,
-        since_ms: i64,
-        request: &ReadRequest<'_>,
-    ) -> bool {
-        self.put_read(ReadLimits::whole(self.reply_max(0)), tree, policy, number, since_ms, request)
-    }
-
-    /// Like [`Delivery::read_ahead`], with `undelivered` bytes of replies that no reactor has taken yet. A write
-    /// carries only reads with small replies, but another client may have enlarged the znode since. The read cannot
-    /// wait, so a large reply closes its connection if too many bytes are undelivered (BOUNDED).
-    pub(crate) fn read_ahead_behind(
+    ///
+    /// `undelivered` counts the bytes of replies that no reactor has taken yet. A write carries only reads with small
+    /// replies, but another client may have enlarged the znode since. The read cannot wait, so a large reply closes its
+    /// connection if too many bytes are undelivered (BOUNDED).
+    pub(crate) fn read_ahead(
         &mut self,
         undelivered: usize,
         tree: &Tree,
@@ -99,11 +89,11 @@ impl Delivery {
         self.put_read(limits, tree, policy, number, read.since_ms, request)
     }
 
-    fn reply_max(&self, undelivered: usize) -> usize {
+    pub(super) fn reply_max(&self, undelivered: usize) -> usize {
         if undelivered + self.bytes.len() > 2 * POOL_BYTES { SMALL_REPLY } else { usize::MAX }
     }
 
-    fn put_read(
+    pub(super) fn put_read(
         &mut self,
         limits: ReadLimits<'_>,
         tree: &Tree,
@@ -146,113 +136,44 @@ impl Delivery {
 
     /// Appends the close of one connection.
     pub(crate) fn close(&mut self, number: Number, reason: CloseReason) {
-        self.items.push(Item::Close { number });
-        self.bytes.push(reason as u8);
+        self.items.push(Item::Close { number, reason });
     }
 
     /// A delivery that closes all connections.
     pub(crate) fn close_all(reason: CloseReason) -> Delivery {
-        Delivery { items: vec![Item::CloseAll], bytes: vec![reason as u8] }
+        Delivery { items: vec![Item::CloseAll(reason)], bytes: Vec::new() }
     }
 }
 
-/// Reads the reasons of a delivery's closes. They are in [`Delivery::bytes`] because a new field or variant would break
-/// the programs that use [`Item`].
-pub(super) struct CloseReasons<'a> {
-    bytes: &'a [u8],
-    position: usize,
-}
-
-impl<'a> CloseReasons<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
-        CloseReasons { bytes, position: 0 }
-    }
-
-    /// To be called for each item, in order.
-    pub(super) fn skip_reply(&mut self, item: &Item) {
-        if let Item::Written { bytes, .. } | Item::Read { bytes, .. } = item {
-            self.position = bytes.end;
-        }
-    }
-
-    /// The reason of the current item, which is a close. A delivery from outside this crate has none.
-    pub(super) fn take(&mut self) -> CloseReason {
-        let reason = self.bytes.get(self.position).and_then(|index| CloseReason::ALL.get(usize::from(*index)));
-        self.position += 1;
-        reason.copied().unwrap_or(CloseReason::NotServing)
-    }
-}
-
-/// One result in a [`Delivery`].
+/// One result in a [`Delivery`]. Each `bytes` is the position of a reply frame in [`Delivery::bytes`].
 #[derive(Debug)]
-pub enum Item {
-    /// A node changed.
+pub(crate) enum Item {
+    /// A znode changed.
     Change(Arc<Change>),
-    /// The reply to a connection's oldest write.
-    Written {
-        /// The connection that sent the write.
-        number: Number,
-        /// The position of the reply frame in [`Delivery::bytes`].
-        bytes: Range<usize>,
-        /// The request id that the client chose.
-        xid: i32,
-        /// The zxid of the reply.
-        zxid: Zxid,
-        /// The write closed the session, so the connection is closed after the reply.
-        close: bool,
-    },
-    /// The reply to a read that a write has carried.
+    /// The reply to a connection's oldest write. With `close`, the write has ended the session.
+    Written { number: Number, bytes: Range<usize>, xid: i32, zxid: Zxid, close: bool },
+    /// The reply to a read that a write has carried, and the watches that the reactor has to add, check or remove.
     Read {
-        /// The connection that sent the read.
         number: Number,
-        /// The position of the reply frame in [`Delivery::bytes`]; empty for a [`WatchAction::Find`].
         bytes: Range<usize>,
-        /// The request's opcode.
         op: OpCode,
-        /// The request id that the client chose.
         xid: i32,
-        /// The tree's zxid when the read was executed.
         zxid: Zxid,
-        /// When the read was received, ms.
         since_ms: i64,
-        /// The watches that the reactor has to add, check or remove.
         actions: Vec<WatchAction>,
     },
-    /// A session was created or resumed.
-    SessionOpened {
-        /// The connection that sent the ConnectRequest.
-        number: Number,
-        /// The session id for the ConnectResponse.
-        session: SessionId,
-        /// Negotiated timeout.
-        timeout_ms: i32,
-        /// The handle through which the reactor keeps the session alive.
-        touch: Arc<Touch>,
-        /// Writes from the session's previous connection are still in flight, so reads wait for [`Item::CaughtUp`].
-        behind: bool,
-    },
+    /// A session was created or resumed. With `behind`, its reads wait for [`Item::CaughtUp`].
+    SessionOpened { number: Number, session: SessionId, timeout_ms: i32, touch: Arc<Touch>, behind: bool },
     /// The writes from a resumed session's previous connection have been applied.
-    CaughtUp {
-        /// The session's new connection.
-        number: Number,
-    },
+    CaughtUp { number: Number },
     /// The session does not exist, or the password is wrong.
-    SessionRefused {
-        /// The connection that sent the ConnectRequest.
-        number: Number,
-    },
+    SessionRefused { number: Number },
     /// The session cannot be created in read-only mode.
-    NotReadOnly {
-        /// The connection that sent the ConnectRequest.
-        number: Number,
-    },
+    NotReadOnly { number: Number },
     /// The server has stopped serving clients, so all connections are closed.
-    CloseAll,
+    CloseAll(CloseReason),
     /// Closes one connection, for example because its session has ended or moved.
-    Close {
-        /// The connection to close.
-        number: Number,
-    },
+    Close { number: Number, reason: CloseReason },
 }
 
 /// The outputs of an event-loop iteration. The driver drains and reuses it, so that an iteration need not allocate.
@@ -268,31 +189,4 @@ pub struct Turn {
     pub words: Vec<(Number, [u8; 4], Vec<u8>)>,
     /// Events for the audit log, in order.
     pub audited: Vec<audit::Event>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_close_keeps_its_reason_between_replies() {
-        let mut delivery = Delivery::default();
-        delivery.close(1, CloseReason::SessionExpired);
-        delivery.written(2, &[0; 20], 1, Zxid(1), false);
-        delivery.close(3, CloseReason::Shed);
-
-        let bytes = delivery.bytes.len()..delivery.bytes.len() + 20;
-        delivery.bytes.resize(bytes.end, 0);
-        let (op, zxid) = (OpCode::EXISTS, Zxid(1));
-        delivery.items.push(Item::Read { number: 4, bytes, op, xid: 1, zxid, since_ms: 0, actions: Vec::new() });
-        delivery.moved(4);
-
-        let mut reasons = CloseReasons::new(&delivery.bytes);
-        let mut found = Vec::new();
-        for item in &delivery.items {
-            reasons.skip_reply(item);
-            found.extend(matches!(item, Item::Close { .. }).then(|| reasons.take()));
-        }
-        assert_eq!(found, [CloseReason::SessionExpired, CloseReason::Shed, CloseReason::SessionMoved]);
-    }
 }

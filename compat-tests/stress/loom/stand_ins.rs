@@ -74,8 +74,10 @@ mod reactor {
     pub type Reactor = ();
     pub type ReactorStats = ();
 
-    pub struct Delivery {
-        pub bytes: Vec<u8>,
+    pub mod messages {
+        pub struct Delivery {
+            pub bytes: Vec<u8>,
+        }
     }
 }
 

@@ -3,7 +3,8 @@
 use crate::member::lease::Leases;
 use crate::member::pending::{Pending, Requester, Work};
 use crate::mutant::{self, Mutant};
-use crate::reactor::{Delivery, Item, Submission, Wanted};
+use crate::reactor::messages::{Delivery, Item};
+use crate::reactor::{Submission, Wanted};
 use crate::state::engine::{Connected, ConnectionKey};
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{OpCode, Zxid};
@@ -161,7 +162,7 @@ impl HeldClients {
             results.requests.into_iter().rev().for_each(|request| waiting.push_front(request));
             for (reactor, delivery) in results.deliveries {
                 closed.extend(delivery.items.into_iter().filter_map(|item| match item {
-                    Item::Close { number } => Some(ConnectionKey { reactor, number }),
+                    Item::Close { number, .. } => Some(ConnectionKey { reactor, number }),
                     _ => None,
                 }));
             }

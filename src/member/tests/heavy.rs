@@ -468,7 +468,8 @@ fn the_released_entry_points_leave_nothing_for_another_iteration() {
     world.fsync();
 
     let mut turn = Turn::default();
-    world.reactors[0].deliver(&world.shared.tree.borrow(), world.shared.take_deliveries(0), 0, 0, &mut turn);
+    let deliveries = world.shared.take_deliveries(0).into_iter().map(crate::reactor::Delivery::from_private);
+    world.reactors[0].deliver(&world.shared.tree.borrow(), deliveries, 0, 0, &mut turn);
     assert!(watchers.iter().all(|client| turn.flush.contains(&client.number)));
 
     let reads = read_of(OpCode::EXISTS, "/a").repeat(300);

@@ -42,9 +42,8 @@ mod watches;
 use super::*;
 use crate::consensus::zab::{LinkId, Packet, ServerId, Times, kind};
 use crate::disk::{EpochFile, Epochs};
-use crate::reactor::{
-    CloseReason, Common, Delivery, Item, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Submission, Turn, Wanted,
-};
+use crate::reactor::messages::{Delivery, Item};
+use crate::reactor::{CloseReason, Common, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Submission, Turn, Wanted};
 use crate::telemetry::metrics::{self, Provider, Readings};
 use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::acl::AclEntry;

@@ -69,7 +69,7 @@ fn a_resumed_connection_is_read_before_and_after_its_barrier_despite_load() {
     assert!(world.reactors[new.reactor].wants_input(new.number, 9_999));
     world.fsync();
     let (deliveries, mut turn) = (world.shared.take_deliveries(1), Turn::default());
-    world.reactors[1].deliver(&world.shared.tree.borrow(), deliveries, 9_999, 0, &mut turn);
+    world.reactors[1].run(&world.shared.tree.borrow(), deliveries, None, 9_999, 0, &mut turn);
     assert_eq!(turn.flush, [new.number]);
 }
 

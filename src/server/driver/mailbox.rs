@@ -1,7 +1,8 @@
 //! The input queues of one reactor: replies and changes in the order in which they were applied, new connections, and
 //! queries of admin commands. Must not depend on the reactor's thread.
 
-use crate::reactor::{Delivery, Reactor, ReactorStats};
+use crate::reactor::messages::Delivery;
+use crate::reactor::{Reactor, ReactorStats};
 use crate::server::net::limits::Admitted;
 use crate::server::tls::TlsSession;
 use std::net::{SocketAddr, TcpStream};

@@ -41,7 +41,8 @@ use crate::member::{Input, Job, LockTimes, Member, Mode, Now, Output, SharedTree
 use crate::os::clock::Clock;
 use crate::os::threads::cores;
 use crate::policy::guard::Budget;
-use crate::reactor::{Common, Delivery, Reactor, Submission};
+use crate::reactor::messages::Delivery;
+use crate::reactor::{Common, Reactor, Submission};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics::{self, Counter, Readings};
 use crate::wire::proto::Zxid;

@@ -3,7 +3,8 @@
 
 use super::{Death, Process, Task};
 use crate::member::{Input, LockTimes, Mode, SharedTree};
-use crate::reactor::{self, Common, Delivery, Item, Linearizable, Number, Reactor, Turn, Wanted};
+use crate::reactor::messages::{Delivery, Item};
+use crate::reactor::{self, Common, Linearizable, Number, Reactor, Turn, Wanted};
 use crate::simulation::clients::{ToClient, ToServer, address};
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::plan::Plan;
@@ -189,8 +190,8 @@ impl World {
 
         // The reactor takes its deliveries first, and reads nothing from a connection that they close.
         let is_closed = p.shared.mailbox(reactor).has(|item| match item {
-            Item::Close { number: closed } => *closed == number,
-            _ => matches!(item, Item::CloseAll),
+            Item::Close { number: closed, .. } => *closed == number,
+            _ => matches!(item, Item::CloseAll(_)),
         });
         let connection = p.reactors[usize::from(reactor)].reactor.connection(number);
         let session = connection.and_then(reactor::Connection::session).filter(|_| !is_closed);
@@ -357,7 +358,7 @@ impl World {
         if id > 0 {
             self.reach(Situation::SecondReactor);
         }
-        if p.shared.mailbox(id).has(|item| matches!(item, Item::CloseAll)) {
+        if p.shared.mailbox(id).has(|item| matches!(item, Item::CloseAll(_))) {
             for submission in &submissions {
                 let connection = thread.connections.get(&submission.connection.number);
                 self.history.void(connection.copied(), &submission.what);

@@ -3,7 +3,8 @@
 use super::CommandRunner;
 use super::listing::in_steps;
 use crate::policy::guard::ClientPattern;
-use crate::reactor::{Bar, CloseReason, Connection, Delivery, Reactor, Spared, Submission, Wanted};
+use crate::reactor::messages::Delivery;
+use crate::reactor::{Bar, CloseReason, Connection, Reactor, Spared, Submission, Wanted};
 use crate::server::driver::Driver;
 use crate::state::engine::{ConnectionKey, Standing};
 use crate::state::tree::{Node, Owner, Tree};

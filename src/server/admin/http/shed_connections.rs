@@ -3,7 +3,8 @@
 
 use super::Running;
 use super::commands::document;
-use crate::reactor::{CloseReason, Delivery};
+use crate::reactor::CloseReason;
+use crate::reactor::messages::Delivery;
 use crate::telemetry::admin::json;
 use axum::body::Body;
 use axum::http::StatusCode;
