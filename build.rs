@@ -16,6 +16,7 @@ fn main() {
     if std::env::var_os("OXKEEPER_SIMULATOR_ONLY").is_some() {
         println!("cargo:rustc-cfg=simulator_only");
     }
+    println!("cargo:rustc-env=OXKEEPER_OPT_LEVEL={}", std::env::var("OPT_LEVEL").unwrap_or_default());
     let revision = std::env::var("OXKEEPER_REVISION").ok().or_else(git_revision).unwrap_or_else(|| "unknown".into());
     println!("cargo:rustc-env=OXKEEPER_REVISION={revision}");
     println!("cargo:rustc-env=OXKEEPER_BUILT_ON={} UTC", minute(seconds()));

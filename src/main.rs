@@ -87,6 +87,15 @@ fn warn_of_file_size_limit() {
     }
 }
 
+fn note_unoptimized_build() {
+    if env!("OXKEEPER_OPT_LEVEL") == "0" {
+        tracing::info!(
+            "this build is unoptimized and many times slower than a release. For production or benchmarks, use a \
+             package or `cargo install --locked --path .`"
+        );
+    }
+}
+
 fn serve(arguments: &[String], system: &SystemProperties) -> ExitCode {
     oxkeeper::dev::end_with_parent();
     oxkeeper::log_to_stdout();
@@ -118,6 +127,7 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
             return ExitCode::from(error.exit_code());
         }
     };
+    note_unoptimized_build();
     config.log_notes();
     systemd::notify("STATUS=Loading the data");
     oxkeeper::server::wait_for_space(&config);
