@@ -88,7 +88,7 @@ install_required() {
         test-server) need_java junit && need_kazoo ;;
         migration) need_java curator && need_kazoo ;;
         kafka-ensemble | clients | large-site) need_java curator kafka && need_kazoo ;;
-        docs | docs-secured) need_java && need_ip && need_openssl && { has curl || packages curl; } ;;
+        docs | docs-secured) need_java && need_ip && need_openssl && { has curl rclone || packages curl rclone; } ;;
         image | docker | package) need_venv && need_openssl && need_image_base ;;
         package-lint) has lintian rpmlint rpmbuild cpio || packages lintian rpmlint rpm cpio ;;
         guest) has mmdebstrap qemu-system-x86_64 debugfs git || packages mmdebstrap qemu-system-x86 e2fsprogs git ;;

@@ -19,6 +19,7 @@ PAGES = [README, MIGRATE, ENSEMBLE, BACKUP, RECOVERY, TROUBLESHOOTING, INCIDENT]
 
 MEMBERS = ["zk1", "zk2", "zk3"]
 DATA = "/var/lib/zookeeper/version-2"
+RCLONE_CONF = "/etc/oxkeeper/rclone.conf"
 STANDALONE = "dataDir=/var/lib/zookeeper\nclientPort=2181\n"
 
 
@@ -239,6 +240,60 @@ def restore_backup(reader: Reader) -> None:
     expect_app(reader, MEMBERS)
 
 
+def serve_remote(reader: Reader, clients: list[str]) -> None:
+    """Gives the clients the encrypted rclone remote `offsite`, which a WebDAV server on zk4 stores in /srv."""
+    reader.shell("zk4", "mkdir /srv")
+    reader.lab.start("zk4", "rclone serve webdav /srv --addr zk4:8000")
+    reader.wait_for("zk1", "curl -s -o /dev/null -w '%{http_code}' zk4:8000", "200")
+
+    password = reader.shell("zk1", "rclone obscure secret")
+    config = f"[store]\ntype=webdav\nurl=http://zk4:8000\n[offsite]\ntype=crypt\nremote=store:\npassword={password}\n"
+    for host in clients:
+        # The secured reader's shell would change the URL to HTTPS.
+        written = reader.lab.run(host, f"mkdir -p /etc/oxkeeper; umask 077; printf %s {shlex.quote(config)} >{RCLONE_CONF}")
+        expect(written.code, 0, f"the exit code of writing {RCLONE_CONF}")
+
+
+def copy_off_host(reader: Reader) -> None:
+    section = "Copy backups off the host"
+    backups = "/var/lib/oxkeeper-backup/backups"
+    as_service = "env -C / HOME=/var/lib/zookeeper setpriv --reuid zookeeper --regid zookeeper --init-groups"
+
+    def back_up() -> list[str]:
+        """Leaves an unfinished backup too. Returns the names of the complete ones."""
+        reader.shell("zk1", f"{as_service} oxkeeper backup {backups} --keep 24 --server localhost:2181")
+        names = reader.shell("zk1", f"ls {backups}").split()
+        reader.shell("zk1", f"cp -a {backups}/{names[0]} {backups}/unfinished-backup")
+        return names
+
+    def on_remote() -> list[str]:
+        return sorted(reader.shell("zk2", f"rclone --config {RCLONE_CONF} lsf --dir-slash=false offsite:zk1").split())
+
+    start(reader, "oxkeeper", ["zk1"], STANDALONE)
+    serve_remote(reader, ["zk1", "zk2"])
+    reader.shell("zk1", f"install -d -o zookeeper -g zookeeper {backups}")
+    names = back_up()
+    reader.follow(BACKUP, section, steps=[1, 2])
+    expect(on_remote(), names, "the remote after the first copy")
+
+    cli(reader, "set /app/config v2")
+    names = back_up()
+    hook = reader.file(BACKUP, section).split("ExecStartPost=")[1]
+    reader.shell("zk1", f"BACKUP_DIR={backups}; {as_service} {hook}")
+    expect(on_remote(), names, "the remote after the timer's command")
+    expect(reader.lab.run("zk4", "grep -r /app/config /srv").code, 1, "the exit code of a search for plaintext on the remote")
+
+    reader.lab.destroy("zk1")
+    reader.follow(BACKUP, section, steps=[3], values={"backup-20261122T090412.518Z": names[-1]})
+    configure(reader, "zk2", STANDALONE)
+    reader.shell("zk2", "oxkeeper restore fetched /etc/zookeeper/zoo.cfg; systemctl start oxkeeper")
+    wait_until_serving(reader, ["zk2"])
+    expect_app(reader, ["zk2"], config="v2")
+
+    reader.shell("zk2", "rm fetched/version-2/log.*")
+    expect(reader.lab.run("zk2", "oxkeeper verify fetched").code, 2, "the exit code of verify after an incomplete copy")
+
+
 def upload_snapshot(reader: Reader) -> None:
     start(reader, "oxkeeper", ["zk1"], STANDALONE)
     reader.follow(BACKUP, "Download a snapshot over HTTP")
@@ -368,6 +423,7 @@ PROCEDURES: dict[str, Callable[[Reader], None]] = {
         damaged_standalone,
         lost_quorum,
         superseded_files,
+        copy_off_host,
         upload_snapshot,
         quick_start,
     )
