@@ -19,7 +19,7 @@ from pathlib import Path
 
 import self_test
 from lab import REPOSITORY, BootError, Lab, why_unavailable
-from links import broken_links, markdown_files
+from links import broken_links, markdown_files, unpackaged
 from pages import SHELL_LANGUAGES, Page
 from procedures import PAGES, PROCEDURES
 from reader import Failure, Reader
@@ -66,6 +66,7 @@ def check_pages() -> None:
     report("self-test", [] if passed else [log.getvalue()])
     for path in markdown_files(REPOSITORY):
         report(f"links/{path.relative_to(REPOSITORY)}", broken_links(path))
+    report("packaged", unpackaged(REPOSITORY))
     report("alerts", unlinked_alerts())
     lines = len((REPOSITORY / "README.md").read_text(encoding="utf-8").splitlines())
     report("readme-length", [f"{lines} lines, the limit is {README_LINES_MAX}"] if lines > README_LINES_MAX else [])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
@@ -15,6 +16,22 @@ def markdown_files(root: Path) -> list[Path]:
         subdirectories[:] = [name for name in subdirectories if name != "target" and not name.startswith(".")]
         found += [Path(directory, name) for name in names if name.endswith(".md")]
     return sorted(found)
+
+
+def unpackaged(root: Path) -> list[str]:
+    """The package must have every page of the manual, and every file that an operators' page links to."""
+    listing = (root / "compat-tests/release/package/files.txt").read_text(encoding="utf-8")
+    packaged = {root / name for name in re.findall(r"/usr/share/doc/oxkeeper/(.*)", listing)}
+    pages = {*root.glob("docs/**/*.md")}
+    listed = {path for path in packaged if path.suffix == ".md" and path.is_relative_to(root / "docs")}
+    problems = [f"{path.relative_to(root)}: docs/ and package/files.txt differ" for path in sorted(pages ^ listed)]
+
+    for path in [root / "SECURITY.md", *sorted(root.glob("docs/*.md"))]:
+        for line, link in Page.read(path).links:
+            url = urlsplit(link)
+            if url.path and not url.scheme and (path.parent / unquote(url.path)).resolve() not in packaged:
+                problems.append(f"{path.relative_to(root)}: line {line}: {link}: not in the package")
+    return problems
 
 
 def broken_links(path: Path) -> list[str]:
