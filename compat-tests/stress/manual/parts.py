@@ -1,0 +1,53 @@
+"""What each part measures. The most important parts come first, because a time limit cuts off the last."""
+
+from dataclasses import dataclass
+
+ROUNDS = 3
+CORES = (2, 64)
+SMALL_TREE = 30_000
+LARGE_TREE = 1_000_000
+SESSIONS = 6000
+SHARED_WATCHES = 300
+OWN_WATCHES = 100
+
+# The names of rows in the other benchmarks, and their labels in the manual.
+ENSEMBLE = {
+    "ensemble-open": "open loop, 90 % reads, 100 sessions",
+    "ensemble-set-d1": "writes, 15 × 1",
+    "ensemble-set-d16": "writes, 15 × 16",
+}
+STANDALONE = {"get-d1": "reads, 16 × 1", "get-d16": "reads, 16 × 16", "set": "writes, 16 × 16"}
+RATES = {"cores-500": "500", "cores-5000": "5,000"}
+EVENTS = {"kill": "The leader is killed", "move-leader": "`oxkeeper move-leader`"}
+
+
+@dataclass(frozen=True)
+class Part:
+    benchmark: str
+    # The arguments of each run of the benchmark, by the run's name.
+    runs: dict[str, str]
+    servers: str = "oxkeeper,java"
+    rounds: int = ROUNDS
+    takes_baseline: bool = False
+
+    def file(self, run: str) -> str:
+        return f"{run}.json" if self.benchmark == "summary" else f"{run}.jsonl"
+
+
+FLEET = f"memory --sessions {SESSIONS} --transports"
+SIZING = {
+    "sessions": f"{FLEET} plain --watches 0",
+    "shared-watches": f"{FLEET} plain --watches {SHARED_WATCHES}",
+    "own-watches": f"{FLEET} plain --watches 0 --own-watches {OWN_WATCHES}",
+    "tls-sessions": f"{FLEET} tls --watches 0",
+}
+PARTS = {
+    "ensemble": Part("summary", {"ensemble": " ".join(ENSEMBLE)}, takes_baseline=True),
+    "cores": Part("summary", {"cores": f"{' '.join(RATES)} --cores {CORES[0]},{CORES[1]}"}),
+    "standalone": Part("summary", {"standalone": " ".join(STANDALONE)}, takes_baseline=True),
+    "large": Part("summary", {"large": f"memory restart --nodes {LARGE_TREE}"}),
+    "sizing": Part("fleet", SIZING, servers="oxkeeper", rounds=1),
+    "routine": Part("routine", {"routine": f"{' '.join(EVENTS)} --znodes {SMALL_TREE},{LARGE_TREE} --old-files 10"}),
+}
+# These arguments override those of the parts.
+QUICK = {"summary": "--quick --nodes 20000", "fleet": "--rounds 1 --sessions 300", "routine": f"--rounds 1 --znodes {SMALL_TREE}"}

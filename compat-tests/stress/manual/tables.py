@@ -1,0 +1,138 @@
+"""Renders the saved samples as the Markdown tables of docs/benchmarks.md."""
+
+from collections.abc import Iterable, Iterator
+from itertools import product
+from statistics import median
+
+from .parts import (
+    CORES,
+    ENSEMBLE,
+    EVENTS,
+    LARGE_TREE,
+    OWN_WATCHES,
+    RATES,
+    ROUNDS,
+    SHARED_WATCHES,
+    SMALL_TREE,
+    STANDALONE,
+)
+from .saved import Saved
+
+MISSING = "TBD"
+SERVERS = {"oxkeeper": "Oxkeeper", "java": "Java"}
+# The heading, unit and divisor of each measure of a load.
+MEASURES = {
+    "cpu_us": ("CPU per request", "µs", 1),
+    "rate": ("Requests/s", "", 1),
+    "p50_us": ("Median latency", "ms", 1000),
+    "p99_us": ("p99 latency", "ms", 1000),
+}
+LOAD_COLUMNS = [heading for heading, _, _ in MEASURES.values()]
+# As in ../summary/results.py.
+JIT_IDLE_CORES = 0.05
+Rows = Iterator[list[str]]
+
+
+def number(value: float) -> str:
+    """Keeps three significant digits from 100, and two below."""
+    if abs(value) >= 9.95:
+        return f"{float(f'{value:.3g}') if value >= 1000 else value:,.0f}"
+    return f"{value:#.2g}"
+
+
+def cell(values: list[float], unit: str = "", divisor: float = 1, rounds: int = ROUNDS) -> str:
+    if not values:
+        return MISSING
+    figure = f"{number(median(values) / divisor)} {unit}".strip()
+    return figure if len(values) >= rounds else f"{figure} ({len(values)} of {rounds} rounds)"
+
+
+def table(labels: list[str], figures: list[str], rows: Iterable[list[str]]) -> str:
+    header, *body = (f"| {' | '.join(cells)} |" for cells in (labels + figures, *rows))
+    return "\n".join([header, "|" + "---|" * len(labels) + "--:|" * len(figures), *body])
+
+
+def load_cells(saved: Saved, **where: object) -> list[str]:
+    return [cell(saved.values(measure, **where), unit, divisor) for measure, (_, unit, divisor) in MEASURES.items()]
+
+
+def loads(saved: Saved, rows: dict[str, str]) -> Rows:
+    for row, server in product(rows, SERVERS):
+        yield [rows[row], SERVERS[server], *load_cells(saved, row=row, server=server)]
+
+
+def cores(saved: Saved) -> Rows:
+    for row, count in product(RATES, CORES):
+        yield [RATES[row], str(count), *(cell(saved.values("cpu_us", row=row, server=server, size=count), "µs") for server in SERVERS)]
+
+
+def znode_cell(saved: Saved, server: str) -> str:
+    return cell(saved.values("value", row="memory", server=server), "B", rounds=1)
+
+
+def large(saved: Saved) -> Rows:
+    yield ["Memory per znode (one round)", *(znode_cell(saved, server) for server in SERVERS)]
+    yield ["Restart", *(cell(saved.values("value", row="restart", server=server), "s") for server in SERVERS)]
+
+
+def sizing(saved: Saved) -> Rows:
+    yield ["A znode with 100 bytes of data", "each member", znode_cell(saved, "oxkeeper")]
+
+    for run, label in (("sessions", "A session with a plain connection"), ("tls-sessions", "A session with a TLS connection")):
+        yield [label, "three members together", cell(saved.values("session_bytes", run=run), "KB", 1000, rounds=1)]
+
+    without = saved.values("session_bytes", run="sessions")
+    for run, count, watchers in (("shared-watches", SHARED_WATCHES, "many sessions watch"), ("own-watches", OWN_WATCHES, "one session watches")):
+        added = [more - less for more, less in zip(saved.values("session_bytes", run=run), without, strict=False)]
+        yield [f"A watch on a path that {watchers}", "the client's member", cell(added, "B", count, rounds=1)]
+
+
+def routine(saved: Saved) -> Rows:
+    for event, znodes, server in product(EVENTS, (SMALL_TREE, LARGE_TREE), SERVERS):
+        if (event, server) == ("move-leader", "java"):
+            continue
+
+        where = {"event": event, "znodes": znodes, "server": server}
+        # A median could hide the one round that harmed a client.
+        harm = [str(max(saved.values(measure, **where), default=MISSING)) for measure in ("closed", "expired")]
+        yield [EVENTS[event], f"{znodes:,}", SERVERS[server], cell(saved.values("wait_ms", **where), "ms"), *harm]
+
+
+def tables(saved: Saved) -> dict[str, str]:
+    """Returns the manual's tables by their headings."""
+    return {
+        "Ensemble of three": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, ENSEMBLE)),
+        "Many cores": table(["Requests/s", "Apparent cores"], [f"{name}: CPU per request" for name in SERVERS.values()], cores(saved)),
+        "Standalone server": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, STANDALONE)),
+        "Large trees": table(["Measure"], list(SERVERS.values()), large(saved)),
+        "Sizing": table(["Item", "Counted on"], ["Memory (one round)"], sizing(saved)),
+        "Routine events": table(["Event", "Znodes", "Server"], ["Longest wait", "Connections closed", "Sessions expired"], routine(saved)),
+    }
+
+
+def baseline_ratios(saved: Saved) -> Rows:
+    for row in ENSEMBLE | STANDALONE:
+        pairs = [[saved.values(measure, row=row, server=server) for server in ("oxkeeper", "baseline")] for measure in MEASURES]
+        if all(new and old and median(old) for new, old in pairs):
+            yield [row, *(f"{median(new) / median(old):.2f}" for new, old in pairs)]
+
+
+def warnings(saved: Saved) -> Iterator[str]:
+    yield from saved.warnings
+    if len(saved.setups) > 1:
+        yield "These groups of parts differ in the program or the machine: " + "; ".join(map(", ".join, saved.setups.values()))
+
+    for row, size in product(ENSEMBLE | RATES | STANDALONE, (0, *CORES)):
+        jit_cores = median(saved.values("jit_cores", row=row, server="java", size=size) or [0])
+        if jit_cores > JIT_IDLE_CORES:
+            name = f"{row} with {size} cores" if size else row
+            yield f"Java was not fully warm in {name}: its JIT compiler used {jit_cores:.2f} cores."
+
+
+def page(saved: Saved) -> str:
+    sections = {"Hardware and method": "\n\n".join(saved.setups) or MISSING, **tables(saved)}
+    if ratios := list(baseline_ratios(saved)):
+        sections["This build divided by the baseline"] = table(["Row"], LOAD_COLUMNS, ratios)
+    if lines := [f"- {warning}" for warning in warnings(saved)]:
+        sections["Warnings"] = "\n".join(lines)
+    return "\n\n".join(f"## {heading}\n\n{text}" for heading, text in sections.items())
