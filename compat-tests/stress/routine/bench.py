@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What routine events cost as the tree and the data directory grow. Needs root. docs/benchmarks.md has the method.
+"""What routine events cost as the tree and the data directory grow. Needs root. docs/contributing/performance.md has the method.
 
 Events (default: all):
   stall         the leader's links stall for 1.4 s while its clients write
