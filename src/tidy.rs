@@ -113,9 +113,9 @@ const LEAF_LOCK: &str = "reactor::common::lock";
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 
-/// The modules of `member` that may extend `Step`, which can change the whole member. No other may name it, except the
-/// root, which creates it.
-const STEP_MODULES: &str = "step lifecycle election reconfig packets broadcast writes supervision";
+/// `member::step` and these of its modules may extend `Step`, which can change the whole member. No other may name it,
+/// except the root, which creates it.
+const STEP_MODULES: &str = "lifecycle election reconfig packets broadcast writes supervision";
 const STEP_METHODS_MAX: usize = 120;
 
 /// Whether `path` is, or is inside, one of the space-separated `modules`.
@@ -250,7 +250,8 @@ fn functions_of_the_member_and_the_server_are_short() {
 fn step_violation(module: &Module) -> Option<String> {
     let is_allowed = match &module.path[1..] {
         [] => module.impl_blocks("Step").is_empty(),
-        [name] if STEP_MODULES.split(' ').any(|listed| listed == name) => true,
+        [part] if part == "step" => true,
+        [part, name] if part == "step" && STEP_MODULES.split(' ').any(|listed| listed == name) => true,
         _ => !module.text().split(|c: char| !c.is_alphanumeric()).any(|word| word == "Step"),
     };
 
@@ -286,12 +287,12 @@ fn the_checks_find_violations() {
     assert_eq!(purity_violations(&module("member", "use std::{fmt, fs::File};")).len(), 1);
 
     let extension = "impl<S> Step<'_, S> {\n    fn one() {}\n    fn two() {}\n}\nfn free() {}";
-    assert_eq!(module("member::writes", extension).impl_blocks("Step"), [2]);
-    assert_eq!(step_violation(&module("member::writes", extension)), None);
-    for path in ["member", "member::lease", "member::supervision::facts"] {
+    assert_eq!(module("member::step::writes", extension).impl_blocks("Step"), [2]);
+    assert_eq!(step_violation(&module("member::step::writes", extension)), None);
+    for path in ["member", "member::clients::lease", "member::step::supervision::facts"] {
         assert!(step_violation(&module(path, extension)).is_some(), "{path}");
     }
-    assert!(step_violation(&module("member::lease", "fn renew(step: &mut Step<S>) {}")).is_some());
+    assert!(step_violation(&module("member::clients::lease", "fn renew(step: &mut Step<S>) {}")).is_some());
 
     let server = [
         module("server", "use disk::log::Log;"),

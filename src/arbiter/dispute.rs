@@ -1,4 +1,4 @@
-//! Decides who is right when `member::digests` finds that a learner's tree differs from its leader's.
+//! Decides who is right when `member::replica::digests` finds that a learner's tree differs from its leader's.
 //!
 //! The learner leaves and rebuilds its tree from its files. If that changes the tree, its memory was wrong. Otherwise it
 //! has a dispute with that leader, which only a quorum can settle:

@@ -168,7 +168,7 @@ pub struct Heartbeat {
 pub struct LeaderReport {
     /// The leader has received nothing from a quorum for the leader timeout.
     pub lacks_quorum: bool,
-    /// All learners stop answering a client when its session lease ends (see `member/lease.rs`). So the voters may
+    /// All learners stop answering a client when its session lease ends (see `member/clients/lease.rs`). So the voters may
     /// replace a silent leader before `syncLimit`, and no two clients will believe that they hold the same lock.
     pub is_replaceable: bool,
     /// How long proposals have recently waited for their commits.

@@ -1,9 +1,9 @@
 //! What every part gets with a call: the time, the settings, the shared tree, and the means to put something out.
 //! Must not lead to another part: a signature shows which parts a function can change.
 
-use super::barrier::Barrier;
 use super::metrics::Metrics;
 use super::role::Ending;
+use super::step::barrier::Barrier;
 use super::{Now, Output, Settings, SharedTree, Status};
 use crate::consensus::zab::LinkId;
 use crate::reactor::messages::{Delivery, Item};
@@ -17,7 +17,7 @@ pub(super) struct Context<'a, S> {
     pub now: Now,
     pub settings: &'a Settings,
     pub shared: &'a S,
-    /// Only [`super::lifecycle`] changes it.
+    /// Only [`super::step::lifecycle`] changes it.
     pub status: &'a mut Status,
     pub metrics: &'a mut Metrics,
     pub random: &'a mut SmallRng,

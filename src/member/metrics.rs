@@ -1,8 +1,8 @@
 //! The metrics of the write path, counted where Apache ZooKeeper's request processors count theirs. No decision
 //! depends on them.
 
+use super::clients::pending::{Pending, PendingQueue, Work};
 use super::context::Context;
-use super::pending::{Pending, PendingQueue, Work};
 use super::{LockTimes, Mode, Now, SharedTree};
 use crate::consensus::zab::{self, Leader, LinkId, Packet, kind};
 use crate::reactor::{Sizes, Submission};

@@ -7,87 +7,40 @@
 //! The state is in four parts: the [`role`], the [`clients`], the [`replica`] and, in an ensemble, the [`quorum`]. A [`step`]
 //! routes each input to them. A handler gets the parts that it needs as arguments, and a [`context`] for its outputs.
 //!
-//! A read enters the core only if a later write of its connection carries it. [`writes`] leads a write through [`requests`], then
-//! [`admission`] and [`propose`] on a leader or [`forward`] on a learner, then [`broadcast`], and last [`apply`].
-//! A change of role passes through [`lifecycle`], [`election`] and [`dial`], and then [`sync`] on the leader and [`install`] on the
-//! learner. [`healing`] drives the arbiter, which decides whose data counts. [`hold`] keeps clients
-//! connected between two roles, and [`handover`] is a planned change of the leader. [`heartbeat`] drives [`lease`]
-//! and [`claims`], and [`supervision`] drives [`failover`], [`slow_disk`] and [`health`]. [`digests`] and [`memory`] find a
-//! wrong tree, and [`divergence`] acts on that.
+//! Each of these has a folder. A read enters the core only if a later write of its connection carries it.
+//! `step/writes.rs` leads a write through `clients/requests.rs`, then `role/propose.rs` on a leader or `role/forward` on
+//! a learner, then `step/broadcast.rs`, and last `clients/apply.rs`. A change of role passes through `step/lifecycle.rs`,
+//! `step/election.rs` and `role/dial.rs`, and then `role/sync.rs` on the leader and `role/install.rs` on the learner.
 
-mod admission;
-mod apply;
-mod barrier;
-mod broadcast;
-mod claims;
 mod clients;
-mod contacts;
-mod containers;
 mod context;
-mod dial;
-mod digests;
-mod divergence;
-mod election;
-mod epochs;
-mod failover;
-mod forward;
-mod handover;
-mod healing;
-mod health;
-mod heartbeat;
-mod hold;
-mod install;
 mod io;
-mod keeper;
-mod lease;
-mod lifecycle;
-mod links;
-mod memory;
 mod metrics;
-mod observer_master;
-mod packets;
-mod pending;
-mod propose;
 mod quorum;
-mod receipts;
-mod reconfig;
 mod replica;
 mod report;
-mod requests;
 mod role;
-mod sequences;
-mod session_expiry;
-mod sessions;
 mod settings;
-mod slow_disk;
-mod stall;
 mod step;
-mod supervision;
-mod sync;
 #[cfg(test)]
 mod tests;
-mod timers;
-mod undecided;
-mod voter_reports;
-mod writes;
 
 pub use crate::arbiter::{Guard, SPLIT_ADVICE, binds, recovery_advice, shortfall};
-pub use contacts::Contacts;
-pub use health::{Cause, Health, Sickness};
 pub use io::*;
 pub use metrics::{ms, record_age};
+pub use quorum::contacts::Contacts;
+pub use quorum::health::{Cause, Health, Sickness};
 pub use settings::Settings;
-pub use stall::Stall;
+pub use step::stall::Stall;
 
 use crate::consensus::membership::Membership;
 use crate::consensus::zab::History;
 use crate::disk::markers::Markers;
 use crate::state::engine::Rules;
 use crate::state::tree::Tree;
-use barrier::Barrier;
 use clients::Clients;
+use clients::hold::HeldClients;
 use context::Context;
-use hold::HeldClients;
 use metrics::Metrics;
 use quorum::Quorum;
 use rand::rngs::SmallRng;
@@ -95,7 +48,8 @@ use rand::{RngExt, SeedableRng};
 use replica::Replica;
 use role::{Ending, Flushing, Leading, Next, Role};
 use step::Step;
-use timers::Timers;
+use step::barrier::Barrier;
+use step::timers::Timers;
 
 /// What a start has found on disk.
 pub struct Recovered<'a> {
@@ -142,7 +96,7 @@ impl Member {
     pub fn new(settings: Settings, recovered: Recovered<'_>, seed: u64, now: Now) -> Member {
         let Recovered { tree, rules, membership, is_partial, loss, markers } = recovered;
         let quorum = membership.map(|membership| {
-            reconfig::put_configuration(&membership, tree, now.wall_ms);
+            step::reconfig::put_configuration(&membership, tree, now.wall_ms);
             let markers = if settings.self_healing { markers } else { Markers::default() };
             Quorum::new(membership, &settings, tree, loss, markers)
         });

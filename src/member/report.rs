@@ -1,7 +1,7 @@
 //! What a driver may ask a member, for admin commands, metrics and its disk threads. Nothing here changes protocol
 //! state.
 
-use super::hold::HeldClients;
+use super::clients::hold::HeldClients;
 use super::metrics::{LeaderCounts, ms};
 use super::role::Role;
 use super::{Guard, Member, Mode, Now, Status};

@@ -2,7 +2,7 @@
 //! and the outputs of an iteration.
 
 use super::limits::{POOL_BYTES, SMALL_REPLY};
-use super::listing::Listings;
+use super::read::listing::Listings;
 use super::read::{Progress, ReadLimits, execute_within};
 use super::{CloseReason, Number, ReadRequest, WaitingRead, WatchAction};
 use crate::security::auth::Policy;

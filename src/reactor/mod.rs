@@ -3,93 +3,55 @@
 //! request queues and their watches, but no socket, clock or thread, so the server and the simulator run the same code.
 //! The server's driver is `server::clients::reactor_thread`.
 //!
-//! A request passes through `input` (framing, backpressure) and `requests` (dispatch). A read ends in `local_reads`. A
-//! write waits in `queue` until its reply arrives through `deliveries`.
+//! A request passes through `requests::input` (framing, backpressure) and `requests` (dispatch). A read ends in
+//! `read::local_reads`. A write waits in `requests::queue` until its reply arrives through `requests::deliveries`.
 //!
 //! Each event-loop iteration holds the tree's read lock, and processes all deliveries before it executes any read,
 //! including the reads that a delivered reply unblocks. The core delivers under the write lock, so the reactor has then
 //! seen every change that it may watch, up to the tree's zxid (WATCH-1, WATCH-3).
 //!
-//! An iteration does a bounded amount of work (see `work`). So a driver runs another one while `needs_step` is true,
+//! An iteration does a bounded amount of work (see `limits::work`). So a driver runs another one while `needs_step` is true,
 //! and one for each connection for which `can_resume` is.
 
-mod activity;
-mod admission;
-mod auditing;
-mod backlog;
-mod buffer;
-mod by_number;
-mod catch_up;
-mod client_log;
-mod close_reason;
-mod closing;
 mod common;
 mod connection;
-mod deliveries;
-mod events;
-mod exclusions;
 pub(crate) mod fuzz;
-mod growth;
-mod handshake;
-mod identities;
-mod input;
 pub(crate) mod keeper;
-mod large_replies;
-mod lease;
 mod limits;
-mod linearizable;
-mod listing;
-mod local_reads;
 pub(crate) mod messages;
 mod mode;
 mod output;
-mod oversize;
-mod pacing;
-mod pause;
-mod pings;
-mod pool;
-mod queue;
 mod read;
-mod reading;
-mod receipts;
 mod released;
 mod reload;
-mod reply;
 mod requests;
-mod send_queue;
-mod set_watches;
-mod shared_replies;
-mod slow;
 mod statistics;
-mod sweep;
-mod top_talkers;
 mod watches;
-mod work;
 
-pub use buffer::Buffer;
+pub use connection::buffer::Buffer;
 pub use connection::{Connection, ConnectionStats};
-pub use input::{INPUT_MAX, INPUT_OF_ALL_MAX};
-pub use listing::Listings;
 pub use messages::{Submission, Turn, Wanted};
-pub use queue::WaitingRead;
+pub use read::listing::Listings;
 pub use read::{ReadRequest, WatchAction, event, execute, put_event};
 pub use released::{Delivery, Item};
-pub use reply::put_write_reply;
+pub use requests::input::{INPUT_MAX, INPUT_OF_ALL_MAX};
+pub use requests::queue::WaitingRead;
+pub use requests::reply::put_write_reply;
 pub use statistics::{ReactorStats, Sizes, count_namespace};
 pub use watches::{Number, WatchKind, WatcherType, Watches};
 
-pub(crate) use by_number::ByNumber;
-pub(crate) use catch_up::CatchUps;
-pub(crate) use close_reason::CloseReason;
 pub(crate) use common::{Common, reactors_in};
-pub(crate) use exclusions::{Bar, Spared};
+pub(crate) use connection::by_number::ByNumber;
+pub(crate) use connection::close_reason::CloseReason;
+pub(crate) use connection::exclusions::{Bar, Spared};
+pub(crate) use limits::work::ITERATION_WORK;
 #[cfg(test)]
 pub(crate) use limits::{POOL_BYTES, WRITE_WORK_MAX};
-pub(crate) use linearizable::Linearizable;
 pub(crate) use read::MultiReadLimits;
 pub(crate) use reload::LiveSettings;
+pub(crate) use requests::linearizable::Linearizable;
 pub(crate) use watches::WATCH_SHARDS;
-pub(crate) use work::ITERATION_WORK;
+pub(crate) use watches::catch_up::CatchUps;
 
 use crate::policy::guard::{Budget, LimitHits, PrefixRates, Rates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
@@ -101,18 +63,18 @@ use crate::telemetry::talkers;
 use crate::wire::proto::acl::Id;
 use crate::wire::proto::session::SessionId;
 use crate::wire::proto::{Class, OpCode};
-use auditing::OrphanedWrites;
-use client_log::ClientLog;
 use connection::{Connections, State};
-use events::FanOut;
-use lease::Withheld;
 use limits::Limits;
+use limits::work::{HEAVY_WORK, WorkMeter};
 use mode::Mode;
-use send_queue::SendQueue;
+use output::lease::Withheld;
+use output::send_queue::SendQueue;
+use statistics::auditing::OrphanedWrites;
+use statistics::client_log::ClientLog;
+use statistics::top_talkers::TopTalkers;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use top_talkers::TopTalkers;
-use work::{HEAVY_WORK, WorkMeter};
+use watches::events::FanOut;
 
 /// The most requests in one connection's request queue.
 pub const LANE_MAX: usize = 4096;
@@ -203,8 +165,8 @@ pub struct Reactor {
     fan_out: FanOut,
     listings: Listings,
     limits: Limits,
-    pacer: pacing::Pacer,
-    pub(crate) exclusions: exclusions::Exclusions,
+    pacer: limits::pacing::Pacer,
+    pub(crate) exclusions: connection::exclusions::Exclusions,
     work: WorkMeter,
     send_queue: SendQueue,
     withheld: Withheld,
@@ -261,7 +223,7 @@ impl Reactor {
             fan_out: FanOut::default(),
             listings: Listings::within(common.listings.clone()),
             limits: Limits::new(&common.totals, id, usize::MAX),
-            pacer: pacing::Pacer::default(),
+            pacer: limits::pacing::Pacer::default(),
             exclusions: Default::default(),
             work: WorkMeter::default(),
             send_queue: SendQueue::default(),

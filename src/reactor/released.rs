@@ -3,9 +3,9 @@
 //!
 //! Such a program cannot ask whether another iteration is due, so these calls leave no watch events for one.
 
+use super::limits::work::ITERATION_WORK;
 use super::messages;
 use super::read::ReadLimits;
-use super::work::ITERATION_WORK;
 use super::{CloseReason, Number, Reactor, ReadRequest, Turn, WatchAction};
 use crate::security::auth::Policy;
 use crate::state::engine::Touch;

@@ -84,7 +84,7 @@ const MOVED_AFTER_CDA12DE: &[(&str, &str)] = &[
     ("zab", "consensus::zab"),
 ];
 
-/// The same from release `23a6941` to the current code.
+/// The same from release `23a6941` to 1.1.0.
 const MOVED_AFTER_23A6941: &[(&str, &str)] = &[
     ("commands::client", "client"),
     ("consensus::quorum", "consensus::election"),
@@ -122,9 +122,47 @@ const MOVED_AFTER_23A6941: &[(&str, &str)] = &[
     ("store::watermark", "disk::format::watermark"),
 ];
 
+/// The same from release 1.1.0 to the current code.
+const MOVED_AFTER_1_1_0: &[(&str, &str)] = &[
+    ("member::apply", "member::clients::apply"),
+    ("member::containers", "member::role::containers"),
+    ("member::dial", "member::role::dial"),
+    ("member::digests", "member::replica::digests"),
+    ("member::election", "member::step::election"),
+    ("member::handover", "member::role::handover"),
+    ("member::healing", "member::quorum::healing"),
+    ("member::health", "member::quorum::health"),
+    ("member::heartbeat", "member::role::heartbeat"),
+    ("member::hold", "member::clients::hold"),
+    ("member::install", "member::role::install"),
+    ("member::keeper", "member::clients::keeper"),
+    ("member::lifecycle", "member::step::lifecycle"),
+    ("member::memory", "member::replica::memory"),
+    ("member::propose", "member::role::propose"),
+    ("member::reconfig", "member::step::reconfig"),
+    ("member::requests", "member::clients::requests"),
+    ("member::sequences", "member::replica::sequences"),
+    ("member::session_expiry", "member::clients::session_expiry"),
+    ("member::sessions", "member::clients::sessions"),
+    ("member::stall", "member::step::stall"),
+    ("member::sync", "member::role::sync"),
+    ("reactor::admission", "reactor::requests::admission"),
+    ("reactor::client_log", "reactor::statistics::client_log"),
+    ("reactor::close_reason", "reactor::connection::close_reason"),
+    ("reactor::events", "reactor::watches::events"),
+    ("reactor::handshake", "reactor::connection::handshake"),
+    ("reactor::identities", "reactor::connection::identities"),
+    ("reactor::large_replies", "reactor::statistics::large_replies"),
+    ("reactor::oversize", "reactor::requests::oversize"),
+    ("reactor::slow", "reactor::statistics::slow"),
+];
+
+/// The tables, oldest first.
+const MOVED: [&[(&str, &str)]; 3] = [MOVED_AFTER_CDA12DE, MOVED_AFTER_23A6941, MOVED_AFTER_1_1_0];
+
 /// Returns `filter` with the directives added that its released module paths imply.
 pub(super) fn translate(filter: &str) -> String {
-    translate_with(MOVED_AFTER_23A6941, &translate_with(MOVED_AFTER_CDA12DE, filter))
+    MOVED.iter().fold(filter.to_owned(), |filter, moved| translate_with(moved, &filter))
 }
 
 fn translate_with(moved: &[(&str, &str)], filter: &str) -> String {
@@ -172,15 +210,15 @@ mod tests {
     }
 
     /// The moves from a release to the current code, for each release.
-    fn moves() -> [Vec<(&'static str, String)>; 2] {
-        let current = |path: &str| {
+    fn moves() -> [Vec<(&'static str, String)>; MOVED.len()] {
+        let follow = |path: String, table: &&[(&str, &str)]| {
             let moved = |(old, new): &(&str, &str)| Some(format!("{new}{}", path.strip_prefix(old)?));
-            MOVED_AFTER_23A6941.iter().rev().find_map(moved).unwrap_or(path.to_owned())
+            table.iter().rev().find_map(moved).unwrap_or(path)
         };
-        [
-            MOVED_AFTER_CDA12DE.iter().map(|(old, new)| (*old, current(new))).collect(),
-            MOVED_AFTER_23A6941.iter().map(|(old, new)| (*old, new.to_string())).collect(),
-        ]
+        std::array::from_fn(|release| {
+            let current = |path: &str| MOVED[release + 1..].iter().fold(path.to_owned(), follow);
+            MOVED[release].iter().map(|(old, new)| (*old, current(new))).collect()
+        })
     }
 
     #[test]

@@ -36,9 +36,9 @@ const FILES: &[(&str, &[Bug])] = &[
             ["ends_without_a_wake_up", "self.loan.shared.ended.notify_one();", ""],
         ],
     ),
-    ("member/stall.rs", &[["ends_unordered", "store(NEVER, Release)", "store(NEVER, Relaxed)"]]),
+    ("member/step/stall.rs", &[["ends_unordered", "store(NEVER, Release)", "store(NEVER, Relaxed)"]]),
     ("reactor/common/reactor_set.rs", &[["lacks_a_fence", "fence(SeqCst);\n        condition()", "condition()"]]),
-    ("reactor/pool.rs", &[["lacks_a_fence", "});\n        fence(SeqCst);", "});"]]),
+    ("reactor/limits/pool.rs", &[["lacks_a_fence", "});\n        fence(SeqCst);", "});"]]),
     ("reactor/common/lock.rs", &[]),
     ("reactor/common/total.rs", &[]),
 ];

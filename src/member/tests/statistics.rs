@@ -1,8 +1,8 @@
 //! Metrics and statistics of the core and the reactors.
 
 use super::*;
-use crate::member::digests::Digests;
 use crate::member::metrics::count_written;
+use crate::member::replica::digests::Digests;
 use crate::state::tree::Outcome;
 use crate::telemetry::metrics::Summary;
 use crate::wire::proto::txn::{DIGEST_VERSION, TxnDigest};
@@ -158,8 +158,8 @@ fn each_written_node_counts_for_its_namespace() {
 
 #[test]
 fn no_digest_is_sampled_before_a_snapshot_is_complete() {
-    let mut world = super::connecting::replacing_files(kind::SNAP, z(127));
-    world.finish_job(Done::Received(super::connecting::tree_at(z(127))));
+    let mut world = super::roles::connecting::replacing_files(kind::SNAP, z(127));
+    world.finish_job(Done::Received(super::roles::connecting::tree_at(z(127))));
     world.finish_job(Done::Installed);
     for counter in 128..=256 {
         world.leader_sends_create(kind::PROPOSAL, counter, 0, &format!("/{counter}"));

@@ -2,7 +2,7 @@
 //! as it arrives, and output just before it is sent, so that the rest of the reactor knows one framing. Trace contexts
 //! are discarded.
 
-use crate::reactor::client_log::Topic;
+use crate::reactor::statistics::client_log::Topic;
 use crate::reactor::statistics::frames;
 use crate::reactor::{Buffer, CloseReason, Number, Reactor, Turn};
 use crate::wire::jute::{DecodeError, Encode, Reader, put_length};

@@ -17,8 +17,8 @@ pub(crate) use huge_replies::HugeReplySlot;
 pub(super) use huge_replies::{HugeReply, ORDINARY_BYTES_MAX};
 pub(crate) use reply::put_reply;
 
-use super::client_log::{ClientLog, Topic};
 use super::connection::{Connection, State};
+use super::statistics::client_log::{ClientLog, Topic};
 use crate::state::tree::Tree;
 use crate::telemetry::talkers::path_of;
 use crate::wire::proto::{OpCode, keeper};

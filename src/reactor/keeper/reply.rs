@@ -2,7 +2,7 @@
 //! come from the request.
 
 use crate::reactor::read::{begin_reply, end_reply};
-use crate::reactor::reply::{put_part, put_write_reply};
+use crate::reactor::requests::reply::{put_part, put_write_reply};
 use crate::state::tree::Outcome;
 use crate::wire::jute::{Encode, put_bytes};
 use crate::wire::proto::records::{MULTI_END, MultiHeader};

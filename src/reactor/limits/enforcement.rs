@@ -1,13 +1,13 @@
 //! Applies the limits to a reactor's connections: resumes those that get space in a pool, and closes those that hold too
 //! much. The parent module has the accounting.
 
+use super::pool::Pool;
+use super::work::{HEAVY_MS, HEAVY_WORK};
 use super::{Limits, Resource, SMALL_WRITES};
 use crate::policy::guard::Shortage;
-use crate::reactor::client_log::Topic;
 use crate::reactor::connection::State;
-use crate::reactor::pool::Pool;
+use crate::reactor::statistics::client_log::Topic;
 use crate::reactor::watches::TABLE_BYTES_MAX;
-use crate::reactor::work::{HEAVY_MS, HEAVY_WORK};
 use crate::reactor::{CloseReason, Number, Reactor, Turn};
 
 /// The memory for the watches of one connection: about four million watches with short paths.

@@ -3,7 +3,7 @@
 
 use super::{Failure, Listings, Read};
 use crate::reactor::limits::SMALL_REPLY;
-use crate::reactor::shared_replies::Found;
+use crate::reactor::output::shared_replies::Found;
 use crate::state::tree::{Node, NodeId};
 use crate::wire::jute::{Encode, put_length};
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use super::paths::{Paths, Watched, hash_of, prefixes};
 use super::slab::ID_BITS;
 use super::{ANY, CHILD, KINDS, Kinds, LASTING, OF_CHILDREN, OF_NODE, PATH_BYTES, PERSISTENT, RECURSIVE, WATCH_BYTES};
 use super::{Number, OwnerId, PathId};
-use crate::reactor::work::WATCH_WORK;
+use crate::reactor::limits::work::WATCH_WORK;
 use crate::state::engine::ConnectionKey;
 use crate::state::tree::ChangeKind;
 use hashbrown::HashMap;

@@ -1,7 +1,7 @@
 //! The rules of watches, their memory, and a comparison with a plain set of watches.
 
 use super::*;
-use crate::reactor::work::WATCH_WORK;
+use crate::reactor::limits::work::WATCH_WORK;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 

@@ -63,7 +63,8 @@ fn a_held_write_is_executed_once_and_never_sent_to_a_leader_without_the_writes()
         world.leader_sends_txn(kind::PROPOSAL, 2, 2, OpCode::MULTI, logged);
         change_leader(&mut world, has_writes);
         let sent = world.peer_reads(world.leader_link(), kind::REQUEST).and_then(|packet| packet.data);
-        let sent = sent.as_deref().map(forward::ForwardedRequest::decode).map(|request| (request.xid, request.op));
+        let sent =
+            sent.as_deref().map(role::forward::ForwardedRequest::decode).map(|request| (request.xid, request.op));
         assert_eq!(sent, has_writes.then_some((3, keeper::MULTI)));
         if has_writes {
             world.confirm_heartbeats(100);

@@ -51,7 +51,7 @@ const BUSY_LOG_INTERVAL_MS: i64 = 600_000;
 const LINGER: Duration = Duration::from_secs(5);
 /// Work of heavy connections after which the thread polls its sockets again.
 const SLICE_WORK: usize = 2 * ITERATION_WORK;
-/// Once this many connections have become heavy (see `reactor/work.rs`), any other connection with much unread input
+/// Once this many connections have become heavy (see `reactor/limits/work.rs`), any other connection with much unread input
 /// waits in `EventLoop::maybe_heavy` before it is served.
 const NEWLY_HEAVY_MAX: usize = 16;
 /// Unsent bytes that the kernel keeps for a connection (`TCP_NOTSENT_LOWAT`). By default it takes megabytes for each
