@@ -8,6 +8,7 @@ use super::log_reader::HEADER;
 use super::read_buffer::ReadBuffer;
 use super::sync_mark;
 use crate::disk::fs::{DiskFile, FileStream};
+use crate::wire::proto::Zxid;
 
 /// The unit that a disk writes atomically.
 pub(super) const SECTOR: u64 = 512;
@@ -40,6 +41,12 @@ pub(super) fn checksum(body: &[u8]) -> i64 {
     let mut adler = simd_adler32::Adler32::new();
     adler.write(body);
     i64::from(adler.finish())
+}
+
+/// The zxid in the header of a transaction; `None` if the body is too short for a header.
+pub(super) fn zxid_of(body: &[u8]) -> Option<Zxid> {
+    let header = body.get(..BODY_MIN)?;
+    header[12..].first_chunk().map(|zxid| Zxid(i64::from_be_bytes(*zxid)))
 }
 
 /// The timestamp in the header of a transaction; the earliest possible one if the body is too short.

@@ -8,7 +8,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::log_framing::{BODY_MIN, FRAME_HEAD, time_of};
+use super::log_framing::{BODY_MIN, FRAME_HEAD, time_of, zxid_of};
+use super::log_parser::check_frame;
 use super::read_buffer::ReadBuffer;
 use super::torn_tail::{self, Verdict, Writer};
 use super::watermark::{self, Watermark};
@@ -20,7 +21,7 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnRecord;
 
 /// The first bytes of every log.
-pub(super) const MAGIC: [u8; 4] = *b"ZKLG";
+pub(crate) const MAGIC: [u8; 4] = *b"ZKLG";
 /// Magic, version 2, dbid 0.
 pub(crate) const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
 /// A shorter log cannot hold a transaction.
@@ -227,7 +228,7 @@ impl<D: Disk> LogReader<D> {
                 continue;
             };
             open.input.consume(std::mem::take(&mut open.returned_bytes));
-            let checked = torn_tail::check_frame(&mut open.input, &*open.file, self.options.body_max);
+            let checked = check_frame(&mut open.input, &open.file, self.options.body_max);
             match checked.map_err(StoreError::io(&open.path, "read the log"))? {
                 Ok(total) => {
                     let zxid = open.zxid(total)?;
@@ -380,8 +381,8 @@ impl<F: DiskFile> OpenLog<F> {
     /// The zxid of the record at the start of the buffer.
     fn zxid(&self, total: usize) -> Result<Zxid, StoreError> {
         let body = &self.input.bytes()[FRAME_HEAD..total - 1];
-        match body.get(..BODY_MIN).and_then(|header| header[12..].first_chunk::<8>()) {
-            Some(zxid) => Ok(Zxid(i64::from_be_bytes(*zxid))),
+        match zxid_of(body) {
+            Some(zxid) => Ok(zxid),
             None => Err(StoreError::Damaged {
                 path: self.path.clone(),
                 offset: self.input.position(),

@@ -63,6 +63,14 @@ impl<R: Read> ReadBuffer<R> {
         Ok(array)
     }
 
+    /// Consumes and returns at most `count` bytes; none at the end of the stream.
+    pub fn take_up_to(&mut self, count: usize) -> io::Result<&[u8]> {
+        self.ensure(1)?;
+        let start = self.start;
+        self.consume(count.min(self.end - start));
+        Ok(&self.buffer[start..self.start])
+    }
+
     /// Consumes `count` bytes, which must be buffered.
     pub fn consume(&mut self, count: usize) {
         assert!(count <= self.end - self.start, "consume {count} of {}", self.end - self.start);

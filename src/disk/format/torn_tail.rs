@@ -9,9 +9,9 @@ use std::io;
 use std::sync::Arc;
 
 use super::log_framing::{
-    BODY_MIN, Behind, END_OF_RECORD, FRAME_HEAD, LEADING_ZEROS_MIN, SECTOR, checksum, find_records_after, lacks_sector,
-    time_of,
+    BODY_MIN, Behind, END_OF_RECORD, FRAME_HEAD, LEADING_ZEROS_MIN, SECTOR, find_records_after, lacks_sector, time_of,
 };
+use super::log_parser::{StopReason, check_frame};
 use super::read_buffer::ReadBuffer;
 use super::sync_mark;
 use crate::disk::fs::{DiskFile, FileStream};
@@ -24,8 +24,6 @@ pub(super) const UNSYNCED_MAX: u64 = 8 << 20;
 /// Records whose timestamps are further apart than this cannot have been unsynced at the same time: Linux writes dirty
 /// pages after 30 s.
 const UNSYNCED_MAX_MS: i64 = 60_000;
-/// Bytes of an implausibly long record that are read at a time.
-const PIECE_BYTES: usize = 64 << 10;
 /// The modulus of both halves of an Adler-32.
 const ADLER_BASE: i64 = 65_521;
 
@@ -49,23 +47,6 @@ impl Writer {
     }
 }
 
-/// Why the records of a log stop.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum StopReason {
-    /// The file ends.
-    EndOfFile,
-    /// The length field is zero.
-    Padding,
-    /// The file ends inside a record.
-    Partial,
-    /// The byte after the body is not the end marker.
-    NoMark { byte: u8, end: u64, body_is_good: bool },
-    /// The body does not match its checksum.
-    Checksum { stored: i64, computed: i64, end: u64 },
-    /// The length is impossible.
-    Length(i32),
-}
-
 /// A torn tail or damage at the end of the valid records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Flaw {
@@ -79,62 +60,13 @@ pub(crate) struct Flaw {
     pub blocks_apache: bool,
 }
 
-/// Returns the length of the valid frame at the start of `input`, or the reason why there is none. A body longer than
-/// `body_max` is accepted only if it is valid, which is checked before it is buffered.
-pub(super) fn check_frame<F: DiskFile>(
-    input: &mut ReadBuffer<FileStream<F>>,
-    file: &F,
-    body_max: usize,
-) -> io::Result<Result<usize, StopReason>> {
-    if !input.ensure(FRAME_HEAD)? {
-        let clean = input.bytes().iter().all(|byte| *byte == 0);
-        return Ok(Err(if clean { StopReason::EndOfFile } else { StopReason::Partial }));
-    }
-    let mut head = Reader::unlimited(input.bytes());
-    let (Ok(stored), Ok(length)) = (head.long(), head.int()) else { return Ok(Err(StopReason::Partial)) };
-    if length == 0 {
-        return Ok(Err(StopReason::Padding));
-    }
-    let Ok(body_len) = usize::try_from(length) else { return Ok(Err(StopReason::Length(length))) };
-    let total = FRAME_HEAD + body_len + 1;
-    let (long, end) = (body_len > body_max, input.position() + total as u64);
-    if long && (end > file.len()? || !is_valid_body(file, end - 1 - body_len as u64, end - 1, stored)?) {
-        return Ok(Err(StopReason::Length(length)));
-    }
-    if !input.ensure(total)? {
-        return Ok(Err(StopReason::Partial));
-    }
-    let view = input.bytes();
-    let (computed, byte) = (checksum(&view[FRAME_HEAD..total - 1]), view[total - 1]);
-    Ok(match (byte == END_OF_RECORD, computed == stored) {
-        (true, true) => Ok(total),
-        _ if long => Err(StopReason::Length(length)),
-        (true, false) => Err(StopReason::Checksum { stored, computed, end }),
-        (false, body_is_good) => Err(StopReason::NoMark { byte, end, body_is_good }),
-    })
-}
-
-/// Verifies the body from `offset` to `end` and its end marker, in constant memory.
-fn is_valid_body(file: &impl DiskFile, mut offset: u64, end: u64, stored: i64) -> io::Result<bool> {
-    let (mut buffer, mut sum) = (vec![0; PIECE_BYTES], simd_adler32::Adler32::new());
-    file.read_full_at(&mut buffer[..1], end)?;
-    if buffer[0] != END_OF_RECORD {
-        return Ok(false);
-    }
-    while let count @ 1.. = file.read_full_at(&mut buffer[..PIECE_BYTES.min((end - offset) as usize)], offset)? {
-        sum.write(&buffer[..count]);
-        offset += count as u64;
-    }
-    Ok(i64::from(sum.finish()) == stored)
-}
-
 /// Whether nothing was written to this file after the transactions up to `last`: its last fsync group is complete, has
 /// no later transaction, and is followed by its own sync mark. A later write would have overwritten that mark, and
 /// damage cannot restore it.
 pub(super) fn ends_with_write<F: DiskFile>(file: &Arc<F>, body_max: usize, last: Zxid) -> io::Result<bool> {
     let Some(start) = sync_mark::find(&**file, 0)? else { return Ok(false) };
     let mut input = ReadBuffer::new(FileStream::new(file.clone(), start), start);
-    while let Ok(total) = check_frame(&mut input, &**file, body_max)? {
+    while let Ok(total) = check_frame(&mut input, file, body_max)? {
         let header = TxnHeader::decode(&mut Reader::unlimited(&input.bytes()[FRAME_HEAD..total]));
         if !header.is_ok_and(|header| header.zxid() <= last) {
             return Ok(false);
@@ -159,8 +91,7 @@ pub(crate) enum Verdict {
 
 /// Examines the log from `offset`, where its valid records end.
 pub(super) fn examine<F: DiskFile>(file: &Arc<F>, offset: u64, body_max: usize, writer: Writer) -> io::Result<Verdict> {
-    let check_now =
-        || check_frame(&mut ReadBuffer::new(FileStream::new(file.clone(), offset), offset), &**file, body_max);
+    let check_now = || check_frame(&mut ReadBuffer::new(FileStream::new(file.clone(), offset), offset), file, body_max);
     let stop = match check_now()? {
         Ok(_) => return Ok(Verdict::Record),
         Err(StopReason::EndOfFile) => return Ok(Verdict::End),
@@ -324,43 +255,5 @@ impl<F: DiskFile> Evidence<'_, F> {
         let count = self.file.read_full_at(&mut bytes, offset)?;
         bytes.truncate(count);
         Ok(bytes)
-    }
-}
-
-impl StopReason {
-    fn describe(self, later: Option<Behind>) -> String {
-        let mut text = match self {
-            StopReason::EndOfFile => "the file ends".to_owned(),
-            StopReason::Padding => "the records end in zeros".to_owned(),
-            StopReason::Partial => "the file ends inside a record".to_owned(),
-            StopReason::NoMark { byte, .. } => format!("a record ends in {byte:#04x} instead of its end marker"),
-            StopReason::Checksum { stored, computed, .. } => {
-                format!("a record has checksum {stored:#x}, but the checksum of its content is {computed:#x}")
-            }
-            StopReason::Length(length) => format!("a record claims the length {length}"),
-        };
-        if let Some(later) = later {
-            text += &format!(", and {} good records follow from offset {} on", later.records, later.first);
-        }
-        text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::{Disk, SimDisk};
-
-    #[test]
-    fn a_long_record_is_buffered_only_if_it_is_valid() {
-        let (disk, body) = (SimDisk::new(0), vec![END_OF_RECORD; 4 << 20]);
-        for (change, expected) in [(0, Ok(FRAME_HEAD + body.len() + 1)), (1, Err(StopReason::Length(4 << 20)))] {
-            let (sum, length) = (checksum(&body) ^ change, body.len() as i32);
-            disk.install("/log".as_ref(), [&sum.to_be_bytes()[..], &length.to_be_bytes(), &body, b"B"].concat());
-            let file = Arc::new(disk.open("/log".as_ref()).unwrap());
-            let mut input = ReadBuffer::new(FileStream::new(file.clone(), 0), 0);
-            assert_eq!(check_frame(&mut input, &*file, 1024).unwrap(), expected);
-            assert_eq!(input.bytes().len() > body.len() / 2, expected.is_ok());
-        }
     }
 }

@@ -4,6 +4,10 @@
 
 use super::retire::{DataFile, archive_for, bound_superseded, retire};
 use super::{Damage, Storage};
+use crate::disk::format::log_framing::FRAME_HEAD;
+use crate::disk::format::log_parser::{StopReason, skip_frame};
+use crate::disk::format::log_reader::{HEADER, MAGIC};
+use crate::disk::format::read_buffer::ReadBuffer;
 use crate::disk::{Decompress, Disk, DiskFile, EpochFile, LogName, SnapshotName, StoreError, Watermark};
 use crate::wire::proto::Zxid;
 use simd_adler32::Adler32;
@@ -16,8 +20,6 @@ const STEP_BYTES: usize = 128 << 10;
 const ALIGNMENT: usize = 4096;
 /// The length of the seal that ends a snapshot: the Adler-32 of all bytes before it as a long, and the string `/`.
 const SEAL_BYTES: usize = 13;
-/// The length of the session id, cxid and zxid that begin each transaction.
-const ZXID_END: usize = 20;
 /// The size of the sync mark that a killed server leaves in the padding of its log.
 const SYNC_MARK_BYTES: usize = 16;
 
@@ -44,11 +46,14 @@ pub(crate) struct Scrub<D: Disk> {
     findings: Findings,
 }
 
+/// An open log, read past the page cache.
+type Log<F> = ReadBuffer<Blocks<F>>;
+
 enum Check<F> {
     Snapshot(Seal<F>),
-    Records(Blocks<F>),
+    Records(Log<F>),
     /// After the last record, with the number of bytes that were not zero.
-    Padding(Blocks<F>, usize),
+    Padding(Log<F>, usize),
 }
 
 impl<D: Disk> Storage<D> {
@@ -164,20 +169,17 @@ impl<D: Disk> Scrub<D> {
             return false;
         };
         let path = dirs.logs.join(log.name);
-        let opened = Blocks::open(disk, &path).and_then(|mut file| match read_array::<16>(&mut file)? {
-            header if header.starts_with(b"ZKLG") => Ok(Some(Check::Records(file))),
-            _ => Err(invalid("it does not begin as a transaction log")),
-        });
+        let opened = open_log(disk, &path).map(|file| Some(Check::Records(file)));
         self.last_read = None;
         self.proceed(path, false, opened);
         true
     }
 
-    fn records(&mut self, mut file: Blocks<D::File>, bytes: &mut u64) -> io::Result<Option<Check<D::File>>> {
+    fn records(&mut self, mut file: Log<D::File>, bytes: &mut u64) -> io::Result<Option<Check<D::File>>> {
         let start = file.position();
         while *bytes < STEP_BYTES as u64 {
             let offset = file.position();
-            let record = read_record(&mut file);
+            let record = next_zxid(&mut file);
             *bytes = file.position() - start;
             let at_offset = |error: io::Error| io::Error::new(error.kind(), format!("offset {offset}: {error}"));
             let Some(zxid) = record.map_err(at_offset)? else { return Ok(Some(Check::Padding(file, 0))) };
@@ -195,39 +197,30 @@ impl<D: Disk> Scrub<D> {
     }
 }
 
+/// Opens a log at its first record.
+fn open_log<D: Disk>(disk: &D, path: &Path) -> io::Result<Log<D::File>> {
+    let mut file = ReadBuffer::new(Blocks::open(disk, path)?, 0);
+    match file.array::<{ HEADER.len() }>()? {
+        Some(header) if header.starts_with(&MAGIC) => Ok(file),
+        Some(_) => Err(invalid("it does not begin as a transaction log")),
+        None => Err(io::ErrorKind::UnexpectedEof.into()),
+    }
+}
+
 /// Verifies one record and returns its zxid. `None` at the end of the file or of its records.
-fn read_record<F: DiskFile>(file: &mut Blocks<F>) -> io::Result<Option<Zxid>> {
-    let (mut head, mut count) = ([0; 12], 0);
-    while count < head.len()
-        && let more @ 1.. = file.read(&mut head[count..])?
-    {
-        count += more;
+fn next_zxid<F: DiskFile>(file: &mut Log<F>) -> io::Result<Option<Zxid>> {
+    match skip_frame(file)? {
+        Ok(Some(zxid)) => Ok(Some(zxid)),
+        Ok(None) => Err(invalid("a record is too short for a transaction header")),
+        Err(StopReason::EndOfFile) => Ok(None),
+        // A length of zero after a checksum is damage.
+        Err(StopReason::Padding) if file.bytes().starts_with(&[0; FRAME_HEAD]) => Ok(None),
+        Err(stop) => Err(invalid(&stop.describe(None))),
     }
-    if head == [0; 12] {
-        return Ok(None);
-    }
-    let [stored @ .., a, b, c, d] = head;
-    let length = usize::try_from(i32::from_be_bytes([a, b, c, d])).ok().filter(|_| count == head.len());
-    let rest = length.and_then(|length| length.checked_sub(ZXID_END));
-    let mut rest = rest.ok_or_else(|| invalid("a record has an impossible length"))?;
-    let (start, mut checksum) = (read_array::<ZXID_END>(file)?, Adler32::new());
-    checksum.write(&start);
-    while rest > 0 {
-        let piece = file.take_up_to(rest)?;
-        if piece.is_empty() {
-            return Err(invalid("the file ends inside a record"));
-        }
-        checksum.write(piece);
-        rest -= piece.len();
-    }
-    if i64::from(checksum.finish()) != i64::from_be_bytes(stored) || read_array(file)? != *b"B" {
-        return Err(invalid("a record does not match its checksum or lacks its end marker"));
-    }
-    Ok(start.last_chunk().map(|zxid| Zxid(i64::from_be_bytes(*zxid))))
 }
 
 /// Verifies the next part of the padding. A zeroed sector looks like the end of a log, except that records follow it.
-fn padding<F: DiskFile>(mut file: Blocks<F>, stray: usize, bytes: &mut u64) -> io::Result<Option<Check<F>>> {
+fn padding<F: DiskFile>(mut file: Log<F>, stray: usize, bytes: &mut u64) -> io::Result<Option<Check<F>>> {
     let piece = file.take_up_to(STEP_BYTES)?;
     *bytes = piece.len() as u64;
     let stray = stray + piece.iter().filter(|byte| **byte != 0).count();
@@ -287,10 +280,6 @@ impl<F: DiskFile> Blocks<F> {
         }
     }
 
-    fn position(&self) -> u64 {
-        self.offset - self.unread.len() as u64
-    }
-
     fn fill(&mut self) -> io::Result<()> {
         // After a short read, the next one begins at the same page again.
         let again = (self.offset % ALIGNMENT as u64) as usize;
@@ -301,32 +290,22 @@ impl<F: DiskFile> Blocks<F> {
         self.offset += self.unread.len() as u64;
         Ok(())
     }
-
-    /// The next bytes; none at the end of the file.
-    fn take_up_to(&mut self, count: usize) -> io::Result<&[u8]> {
-        if self.unread.is_empty() {
-            self.fill()?;
-        }
-        let start = self.unread.start;
-        self.unread.start += count.min(self.unread.len());
-        Ok(&self.buffer[start..self.unread.start])
-    }
 }
 
 impl<F: DiskFile> Read for Blocks<F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let piece = self.take_up_to(buffer.len())?;
-        buffer[..piece.len()].copy_from_slice(piece);
-        Ok(piece.len())
+        if self.unread.is_empty() {
+            self.fill()?;
+        }
+
+        let count = buffer.len().min(self.unread.len());
+        buffer[..count].copy_from_slice(&self.buffer[self.unread.start..][..count]);
+        self.unread.start += count;
+        Ok(count)
     }
 }
 
-fn read_array<const N: usize>(source: &mut impl Read) -> io::Result<[u8; N]> {
-    let mut array = [0; N];
-    source.read_exact(&mut array).map(|()| array)
-}
-
-fn invalid(what: &'static str) -> io::Error {
+fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 

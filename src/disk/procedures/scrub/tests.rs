@@ -100,6 +100,13 @@ fn truncated_zeroed_and_missing_files_are_found_and_repaired() {
 }
 
 #[test]
+fn a_checksum_without_a_length_is_not_padding() {
+    let (storage, tree) = server(SnapshotCompression::None);
+    edit(&storage, LOGS[1], |bytes| bytes.extend([0, 0, 0, 0, 1, 2, 3, 4, 0, 0, 0, 0]));
+    assert_repaired(&storage, &tree, LOGS[1]);
+}
+
+#[test]
 fn compressed_snapshots_are_verified() {
     for (compression, suffix) in [(SnapshotCompression::Gz, "gz"), (SnapshotCompression::Snappy, "snappy")] {
         let (storage, tree) = server(compression);
