@@ -3,13 +3,13 @@
 
 use super::history::{History, parent};
 use crate::simulation::clients::acl;
-use crate::simulation::clients::keeper::{Batch, Operation};
+use crate::simulation::clients::keeper::{Action, Batch, Operation};
 use crate::simulation::coverage::Situation;
 use crate::state::tree::Walk;
 use crate::wire::jute::{Decode, Encode, Reader, put_text};
 use crate::wire::proto::records::{MULTI_END, MultiHeader, ReplyHeader, StatPersisted};
 use crate::wire::proto::session::SessionId;
-use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn};
+use crate::wire::proto::txn::{CreateTxn, Txn};
 use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use std::collections::BTreeMap;
 
@@ -25,31 +25,31 @@ fn failure(error: ErrorCode) -> Record<'static> {
 
 fn execute<'a>(
     nodes: &mut BTreeMap<String, StatPersisted>,
-    &Operation { op, path, number }: &Operation,
+    &Operation { action, path }: &Operation,
     data: &'a [u8],
 ) -> Result<Vec<Record<'a>>, ErrorCode> {
     let is_within = |other: &&String| *other == path || other.starts_with(&format!("{path}/"));
     let subtree = Vec::from_iter(nodes.keys().rev().filter(is_within).cloned());
     let children = subtree.iter().filter(|other| parent(other) == path).count() as i32;
     let exists = nodes.contains_key(path);
-    let has_version = exists && [-1, nodes[path].version].contains(&number);
-    match op {
-        OpCode::CHECK_NOT_EXISTS if has_version => Err(ErrorCode::NODE_EXISTS),
-        OpCode::CHECK_STAT if !exists => Err(ErrorCode::NO_NODE),
-        OpCode::CHECK_STAT if ![-1, children].contains(&number) => Err(ErrorCode::BAD_VERSION),
-        OpCode::CREATE if exists => Err(ErrorCode::NODE_EXISTS),
-        OpCode::CREATE | OpCode::CREATE_IF_NOT_EXISTS if !exists => {
+    let has_version = |version| exists && [-1, nodes[path].version].contains(&version);
+
+    match action {
+        Action::CheckNotExists { version } if has_version(version) => Err(ErrorCode::NODE_EXISTS),
+        Action::CheckStat { .. } if !exists => Err(ErrorCode::NO_NODE),
+        Action::CheckStat { children: expected } if ![-1, children].contains(&expected) => Err(ErrorCode::BAD_VERSION),
+        Action::Create(_) if exists => Err(ErrorCode::NODE_EXISTS),
+        Action::Create(kind) | Action::CreateIfNotExists(kind) if !exists => {
             let parent = nodes.get_mut(parent(path)).ok_or(ErrorCode::NO_NODE)?;
             parent.cversion += 1;
-            let kind = if number == 1 { CreateKind::Ephemeral } else { CreateKind::Persistent };
             let (data, acl, parent_cversion) = (Some(data), Some(acl(0)), parent.cversion);
             nodes.insert(path.into(), StatPersisted::default());
             let create = CreateTxn { path: Some(path.into()), data, acl, kind, parent_cversion };
             Ok(vec![(OpCode::CREATE, Txn::Create(create))])
         }
-        OpCode::REMOVE_RECURSIVE if subtree.len() > number as usize => Err(ErrorCode::NOT_EMPTY),
-        OpCode::TRY_REMOVE if !has_version || children > 0 => Ok(vec![check()]),
-        OpCode::REMOVE_RECURSIVE | OpCode::TRY_REMOVE if exists => {
+        Action::RemoveRecursive { nodes_max } if subtree.len() > nodes_max as usize => Err(ErrorCode::NOT_EMPTY),
+        Action::TryRemove { version } if !has_version(version) || children > 0 => Ok(vec![check()]),
+        Action::RemoveRecursive { .. } | Action::TryRemove { .. } if exists => {
             nodes.retain(|other, _| !subtree.contains(other));
             Ok(subtree.into_iter().map(|path| (OpCode::DELETE, Txn::Delete { path: Some(path.into()) })).collect())
         }
@@ -68,7 +68,7 @@ impl History {
                 Ok(more) => records.extend(more),
                 Err(error) if !batch.is_multi() => return failure(error).1,
                 Err(error) => {
-                    if batch.operations.iter().any(|operation| operation.op != OpCode::CREATE) {
+                    if batch.operations.iter().any(|operation| operation.opcode() != OpCode::CREATE) {
                         records = vec![check(); index];
                     }
                     records.push(failure(error));
@@ -103,12 +103,12 @@ impl History {
         if stock.strip_prefix(&expected[..]).is_none_or(|results| results.starts_with(&OpCode::ERROR.0.to_bytes())) {
             return self.acknowledge(session, header.xid, reply, before);
         }
-        for Operation { op, path, .. } in &batch.operations {
+        for operation in &batch.operations {
             if batch.is_multi() {
-                MultiHeader { op: op.0, done: false, err: 0 }.encode(&mut expected);
+                MultiHeader { op: operation.opcode().0, done: false, err: 0 }.encode(&mut expected);
             }
-            if matches!(*op, OpCode::CREATE | OpCode::CREATE_IF_NOT_EXISTS) {
-                put_text(&mut expected, path);
+            if matches!(operation.action, Action::Create(_) | Action::CreateIfNotExists(_)) {
+                put_text(&mut expected, operation.path);
             }
         }
         if batch.is_multi() {

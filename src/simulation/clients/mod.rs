@@ -6,6 +6,7 @@
 //! rules in `libraries`.
 
 mod application;
+mod draws;
 pub mod keeper;
 mod libraries;
 mod locks;
@@ -154,7 +155,7 @@ impl Client {
     fn disconnected(&mut self) {
         (self.connection, self.is_ready, self.is_read_only) = (None, false, false);
         (self.last_event, self.synced) = (0, None);
-        self.offer = keeper::Offer::Nothing;
+        self.offer = keeper::Offer::Unknown;
         self.pending.clear();
     }
 

@@ -113,9 +113,7 @@ impl World {
             Request::Sync => self.clients[c].synced = Some(pending.acknowledged),
             Request::SetWatches => {}
             Request::KeeperFlags => self.receive_keeper_flags(c, &mut reader),
-            Request::KeeperRead(batch) => {
-                self.check_keeper_read(c, (batch, &pending), (error, &mut reader), (zxid, before))
-            }
+            Request::KeeperRead(reads) => self.check_keeper_reads(c, reads, &pending, &header, &mut reader, before),
             Request::Write(write) => self.check_write(c, write, &pending, error, frame),
             Request::Read { op, path, watch } => {
                 let found = found(*op, error, &mut reader);

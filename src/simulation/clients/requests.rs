@@ -1,7 +1,7 @@
 //! The requests that clients send, and their encoding.
 
 use super::address;
-use super::keeper::Batch;
+use super::keeper::{Batch, Read};
 use super::watches::Kind;
 use crate::simulation::check::Issued;
 use crate::simulation::world::World;
@@ -73,7 +73,7 @@ pub enum Request {
     },
     SetWatches,
     KeeperFlags,
-    KeeperRead(Batch),
+    KeeperRead(Vec<Read>),
 }
 
 /// A request that has no reply yet.
@@ -162,7 +162,7 @@ impl Write {
                     .encode(body);
                 OpCode::RECONFIG
             }
-            Write::Keeper(batch) => batch.encode(OpCode::MULTI, body),
+            Write::Keeper(batch) => batch.encode(body),
             Write::CloseSession => OpCode::CLOSE_SESSION,
             Write::Undecodable => {
                 PathRequest { path: Some("/n0".into()) }.encode(body);

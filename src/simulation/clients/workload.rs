@@ -1,4 +1,5 @@
-//! The requests of an ordinary client: every kind of read, write and watch, on a few nodes that all clients share.
+//! Chooses the requests of an ordinary client: every kind of read, write and watch, on a few znodes that all clients
+//! share. The tables give each choice a weight. `requests` encodes the chosen request.
 
 use super::ADMIN;
 use super::requests::{Request, Write};
@@ -9,114 +10,266 @@ use crate::wire::jute::Encode;
 use crate::wire::proto::OpCode;
 use crate::wire::proto::records::PathModeRequest;
 use crate::wire::proto::txn::CreateKind;
-use bytes::Bytes;
 
-/// A client sends no more while it waits for so many replies.
+/// A client sends no further request while it waits for this many replies.
 pub(super) const PENDING_MAX: usize = 4;
-/// removeWatches of every type (`Watcher.WatcherType.Any`).
+/// Three requests at once put reads before, after and between writes.
+const PIPELINE_LENGTH: usize = 3;
+
+const PERSISTENT_NODES: usize = 6;
+const EPHEMERAL_NODES: usize = 6;
+const TTL_NODES: usize = 2;
+const TTL_MS: i64 = 300;
+/// The number of ACLs that [`super::acl`] offers.
+const ACLS: usize = 32;
+/// The versions that a conditional setData expects. They are low, so that some match.
+const EXPECTED_VERSIONS: [i32; 4] = [0, 1, 2, 3];
+pub(super) const ANY_VERSION: i32 = -1;
+
+/// `AddWatchMode.PERSISTENT`.
+const PERSISTENT_WATCH: i32 = 0;
+/// `AddWatchMode.PERSISTENT_RECURSIVE`.
+const RECURSIVE_WATCH: i32 = 1;
+/// `Watcher.WatcherType.Any`, for removeWatches.
 const ANY_WATCH: i32 = 3;
 
+/// The role of each server after a reconfiguration.
+const PARTS: &[(Part, usize)] = &[(Part::Votes, 6), (Part::Observes, 2), (Part::Nothing, 2)];
+const VOTERS_MIN: usize = 2;
+
+/// What a connected client does next.
+#[derive(Clone, Copy)]
+enum Activity {
+    Leave,
+    Ping,
+    Reconfigure,
+    Pipeline,
+    SingleRequest,
+}
+
+const ACTIVITIES: &[(Activity, usize)] = &[
+    (Activity::Leave, 5),
+    (Activity::Ping, 95),
+    (Activity::Reconfigure, 100),
+    (Activity::Pipeline, 200),
+    (Activity::SingleRequest, 600),
+];
+
+#[derive(Clone, Copy)]
+enum RequestKind {
+    ReadNode,
+    ListChildren,
+    Sync,
+    AddWatch,
+    RemoveWatches,
+    Write,
+}
+
+fn request_weights(is_reader: bool) -> [(RequestKind, usize); 6] {
+    [
+        (RequestKind::ReadNode, 25),
+        (RequestKind::ListChildren, 12),
+        (RequestKind::Sync, 7),
+        (RequestKind::AddWatch, 6),
+        (RequestKind::RemoveWatches, 2),
+        (RequestKind::Write, if is_reader { 0 } else { 88 }),
+    ]
+}
+
+#[derive(Clone, Copy)]
+enum WriteKind {
+    SetIfVersion,
+    Create,
+    Delete,
+    CreateEphemeral,
+    DeleteEphemeral,
+    SetRootAcl,
+    SetAcl,
+    Multi,
+    CloseSession,
+    Undecodable,
+    CreatePrivate,
+    SetPrivate,
+    CreateContainer,
+    CreateInContainer,
+    DeleteInContainer,
+    CreateTtl,
+    SetTtl,
+    Set,
+}
+
+const WRITES: &[(WriteKind, usize)] = &[
+    (WriteKind::SetIfVersion, 6),
+    (WriteKind::Create, 14),
+    (WriteKind::Delete, 9),
+    (WriteKind::CreateEphemeral, 9),
+    (WriteKind::DeleteEphemeral, 4),
+    (WriteKind::SetRootAcl, 1),
+    (WriteKind::SetAcl, 2),
+    (WriteKind::Multi, 5),
+    (WriteKind::CloseSession, 1),
+    (WriteKind::Undecodable, 1),
+    (WriteKind::CreatePrivate, 2),
+    (WriteKind::SetPrivate, 3),
+    (WriteKind::CreateContainer, 3),
+    (WriteKind::CreateInContainer, 3),
+    (WriteKind::DeleteInContainer, 3),
+    (WriteKind::CreateTtl, 2),
+    (WriteKind::SetTtl, 2),
+    (WriteKind::Set, 20),
+];
+
+/// The paths of the two znodes between which a request chooses.
+struct Targets {
+    persistent: String,
+    ephemeral: String,
+}
+
 impl World {
-    pub(super) fn send_requests(&mut self, c: usize) {
-        let pending = &self.clients[c].pending;
-        if pending.len() >= PENDING_MAX || pending.iter().any(|it| it.request == Request::Write(Write::CloseSession)) {
+    /// Performs the client's next activity, unless it has to wait for replies.
+    pub(super) fn send_requests(&mut self, client: usize) {
+        let pending = &self.clients[client].pending;
+        let is_closing = pending.iter().any(|sent| sent.request == Request::Write(Write::CloseSession));
+        if pending.len() >= PENDING_MAX || is_closing {
             return;
         }
-        match self.index(1_000) {
-            0..5 => self.leave(c),
-            5..100 => self.ping(c),
-            100..200 if c == ADMIN && self.may_reconfigure => {
+
+        match self.weighted(ACTIVITIES) {
+            Activity::Leave => self.leave(client),
+            Activity::Ping => self.ping(client),
+            Activity::Reconfigure if client == ADMIN && self.may_reconfigure => {
                 let members = self.draw_membership();
-                self.write(c, Write::Reconfigure { members });
+                self.write(client, Write::Reconfigure { members });
             }
-            // Reads before, after and between writes.
-            200..400 => (0..3).for_each(|_| self.send_request(c)),
-            _ => self.send_request(c),
+            Activity::Pipeline => (0..PIPELINE_LENGTH).for_each(|_| self.send_request(client)),
+            Activity::SingleRequest | Activity::Reconfigure => self.send_request(client),
         }
     }
 
-    pub(super) fn send_request(&mut self, c: usize) {
-        let root = self.plan.root;
-        let top = if root.is_empty() { "/" } else { root };
-        let (path, ephemeral) = (format!("{root}/n{}", self.index(6)), format!("{root}/e{}", self.index(6)));
-        // A read-only server may show transactions that are never committed, so its events cannot be checked.
-        let may_watch = !self.clients[c].is_read_only;
-        let is_reader = self.plan.has_reader && c == self.clients.len() - 1;
-        if self.send_keeper_request(c, is_reader) {
-            return;
+    pub(super) fn send_request(&mut self, client: usize) {
+        let targets = Targets { persistent: self.draw_persistent_path(), ephemeral: self.draw_ephemeral_path() };
+        let is_reader = self.plan.has_reader && client == self.clients.len() - 1;
+        if self.chooses_keeper_dialect(client) {
+            return self.send_keeper_request(client, is_reader);
         }
-        match self.index(if is_reader { 52 } else { 140 }) {
-            0..25 => {
-                let path = if self.chance(0.8) { path } else { ephemeral };
+
+        // A read-only server may show transactions that are never committed, so its events cannot be checked.
+        let may_watch = !self.clients[client].is_read_only;
+        match self.weighted(&request_weights(is_reader)) {
+            RequestKind::ReadNode => {
+                let path = if self.chance(0.8) { targets.persistent } else { targets.ephemeral };
                 let op = if self.chance(0.7) { OpCode::GET_DATA } else { OpCode::EXISTS };
                 let watch = may_watch && self.chance(0.4);
-                self.read(c, op, path, watch);
+                self.read(client, op, path, watch);
             }
-            25..37 => {
+            RequestKind::ListChildren => {
                 let watch = may_watch && self.chance(0.6);
-                self.read(c, OpCode::GET_CHILDREN2, top.into(), watch);
+                self.read(client, OpCode::GET_CHILDREN2, self.shared_parent(), watch);
             }
-            37..44 => self.sync(c),
-            44..50 if may_watch => {
-                let path = if self.chance(0.5) { top.into() } else { path };
-                let kind = if self.chance(0.5) { Kind::Recursive } else { Kind::Persistent };
-                let mode = i32::from(kind == Kind::Recursive);
-                let body = PathModeRequest { path: Some(path.as_str().into()), mode }.to_bytes();
-                self.request(c, Request::AddWatch { path, kind }, OpCode::ADD_WATCH, &body);
-            }
-            50..52 if may_watch => {
-                let path = if self.chance(0.5) { top.into() } else { path };
-                let body = PathModeRequest { path: Some(path.as_str().into()), mode: ANY_WATCH }.to_bytes();
-                self.request(c, Request::RemoveWatches { path }, OpCode::REMOVE_WATCHES, &body);
-            }
-            _ => {
-                let write = self.draw_write(c, path, ephemeral);
-                self.write(c, write);
+            RequestKind::Sync => self.sync(client),
+            RequestKind::AddWatch if may_watch => self.send_add_watch(client, targets),
+            RequestKind::RemoveWatches if may_watch => self.send_remove_watches(client, targets),
+            RequestKind::Write | RequestKind::AddWatch | RequestKind::RemoveWatches => {
+                let write = self.draw_write(client, targets);
+                self.write(client, write);
             }
         }
     }
 
-    fn draw_write(&mut self, c: usize, path: String, ephemeral: String) -> Write {
-        self.clients[c].counter += 1;
-        let data = Bytes::from(format!("{c}.{}", self.clients[c].counter));
-        let (root, is_setup) = (self.plan.root, self.clients[c].counter.is_power_of_two());
-        match self.index(90) {
-            _ if is_setup && !root.is_empty() => Write::create(root.into(), data, CreateKind::Persistent),
-            42 if self.plan.sets_root_acl => Write::SetAcl { path: "/".into(), acl: self.index(32) as i32 },
-            0..6 => Write::Set { path, data, version: self.index(4) as i32 },
-            6..20 => Write::create(path, data, CreateKind::Persistent),
-            20..29 => Write::Delete { path },
-            29..38 => Write::create(ephemeral, data, CreateKind::Ephemeral),
-            38..42 => Write::Delete { path: ephemeral },
-            42..45 => Write::SetAcl { path, acl: self.index(32) as i32 },
-            45..50 => Write::Multi { set: path, data, create: format!("{root}/n{}", self.index(6)) },
-            50 | 51 if self.plan.mild.is_some() => Write::Delete { path },
-            50 if self.clients[c].pending.is_empty() && self.chance(0.7) => Write::CloseSession,
-            51 => Write::Undecodable,
-            52..54 => {
+    fn send_add_watch(&mut self, client: usize, targets: Targets) {
+        let path = self.draw_watched_path(targets);
+        let (kind, mode) =
+            if self.chance(0.5) { (Kind::Recursive, RECURSIVE_WATCH) } else { (Kind::Persistent, PERSISTENT_WATCH) };
+
+        let body = PathModeRequest { path: Some(path.as_str().into()), mode }.to_bytes();
+        self.request(client, Request::AddWatch { path, kind }, OpCode::ADD_WATCH, &body);
+    }
+
+    fn send_remove_watches(&mut self, client: usize, targets: Targets) {
+        let path = self.draw_watched_path(targets);
+
+        let body = PathModeRequest { path: Some(path.as_str().into()), mode: ANY_WATCH }.to_bytes();
+        self.request(client, Request::RemoveWatches { path }, OpCode::REMOVE_WATCHES, &body);
+    }
+
+    fn draw_write(&mut self, client: usize, targets: Targets) -> Write {
+        let Targets { persistent, ephemeral } = targets;
+        let data = self.unique_data(client);
+        let kind = self.weighted(WRITES);
+
+        // A fault can lose the request that creates the shared parent, so each client repeats it at growing intervals.
+        let root = self.plan.root;
+        if !root.is_empty() && self.clients[client].counter.is_power_of_two() {
+            return Write::create(root.into(), data, CreateKind::Persistent);
+        }
+
+        let is_idle = self.clients[client].pending.is_empty();
+        match kind {
+            WriteKind::Create => Write::create(persistent, data, CreateKind::Persistent),
+            WriteKind::Delete => Write::Delete { path: persistent },
+            WriteKind::CreateEphemeral => Write::create(ephemeral, data, CreateKind::Ephemeral),
+            WriteKind::DeleteEphemeral => Write::Delete { path: ephemeral },
+            WriteKind::Multi => Write::Multi { set: persistent, data, create: self.draw_persistent_path() },
+
+            WriteKind::SetRootAcl if self.plan.sets_root_acl => self.draw_set_acl("/".into()),
+            WriteKind::SetAcl | WriteKind::SetRootAcl => self.draw_set_acl(persistent),
+            WriteKind::CreatePrivate => {
                 Write::Create { path: format!("{root}/private"), data, kind: CreateKind::Persistent, is_private: true }
             }
-            54..57 => Write::Set { path: format!("{root}/private"), data, version: -1 },
-            57..60 => Write::create(format!("{root}/container"), data, CreateKind::Container),
-            60..63 => Write::create(format!("{root}/container/child"), data, CreateKind::Persistent),
-            63..66 => Write::Delete { path: format!("{root}/container/child") },
-            66..68 => Write::create(format!("{root}/ttl{}", self.index(2)), data, CreateKind::Ttl(300)),
-            68..70 => Write::Set { path: format!("{root}/ttl0"), data, version: -1 },
-            _ => Write::Set { path, data, version: -1 },
+            WriteKind::SetPrivate => Write::Set { path: format!("{root}/private"), data, version: ANY_VERSION },
+
+            WriteKind::CreateContainer => Write::create(format!("{root}/container"), data, CreateKind::Container),
+            WriteKind::CreateInContainer => {
+                Write::create(format!("{root}/container/child"), data, CreateKind::Persistent)
+            }
+            WriteKind::DeleteInContainer => Write::Delete { path: format!("{root}/container/child") },
+            WriteKind::CreateTtl => {
+                Write::create(format!("{root}/ttl{}", self.index(TTL_NODES)), data, CreateKind::Ttl(TTL_MS))
+            }
+            WriteKind::SetTtl => Write::Set { path: format!("{root}/ttl0"), data, version: ANY_VERSION },
+
+            // In the mild mode, a client must not put its own session or connection at risk.
+            WriteKind::CloseSession | WriteKind::Undecodable if self.plan.mild.is_some() => {
+                Write::Delete { path: persistent }
+            }
+            WriteKind::CloseSession if is_idle && self.chance(0.7) => Write::CloseSession,
+            WriteKind::Undecodable => Write::Undecodable,
+
+            WriteKind::SetIfVersion => Write::Set { path: persistent, data, version: self.one_of(&EXPECTED_VERSIONS) },
+            WriteKind::Set | WriteKind::CloseSession => Write::Set { path: persistent, data, version: ANY_VERSION },
         }
     }
 
-    /// Who votes, who observes and who is not a member.
+    fn draw_set_acl(&mut self, path: String) -> Write {
+        Write::SetAcl { path, acl: self.index(ACLS) as i32 }
+    }
+
+    /// The parent of the znodes that all clients share.
+    fn shared_parent(&self) -> String {
+        if self.plan.root.is_empty() { "/".into() } else { self.plan.root.into() }
+    }
+
+    fn draw_persistent_path(&mut self) -> String {
+        let number = self.index(PERSISTENT_NODES);
+        format!("{}/n{number}", self.plan.root)
+    }
+
+    fn draw_ephemeral_path(&mut self) -> String {
+        let number = self.index(EPHEMERAL_NODES);
+        format!("{}/e{number}", self.plan.root)
+    }
+
+    fn draw_watched_path(&mut self, targets: Targets) -> String {
+        if self.chance(0.5) { self.shared_parent() } else { targets.persistent }
+    }
+
+    /// The server lines of a new configuration.
     fn draw_membership(&mut self) -> String {
-        let count = self.nodes.len();
-        let draw = |_| match self.index(10) {
-            0..6 => Part::Votes,
-            6..8 => Part::Observes,
-            _ => Part::Nothing,
-        };
-        let mut parts: Vec<Part> = (0..count).map(draw).collect();
-        while parts.iter().filter(|part| **part == Part::Votes).count() < 2 {
-            parts[self.index(count)] = Part::Votes;
+        let servers = self.nodes.len();
+        let mut parts = Vec::from_iter((0..servers).map(|_| self.weighted(PARTS)));
+
+        while parts.iter().filter(|part| **part == Part::Votes).count() < VOTERS_MIN {
+            parts[self.index(servers)] = Part::Votes;
         }
         members(&parts, self.plan.grouped)
     }

@@ -1,0 +1,80 @@
+//! Tests the simulator itself: reintroduces each known bug, and runs seeds until one finds it.
+
+use crate::arguments::{Arguments, Mode, is_mild};
+use crate::conclude;
+use crate::parallel::{Limit, run_seeds};
+use oxkeeper::mutant::Mutant;
+use oxkeeper::simulation::{Failure, Options, run_in};
+use std::ops::ControlFlow;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// The bugs that [`QUICK_SEEDS`] seeds must find.
+const QUICK_MUTANTS: &[Mutant] = &[
+    Mutant::AckBeforeSync,
+    Mutant::NewLeaderAckBeforeLog,
+    Mutant::ForwardingLate,
+    Mutant::LogsBeforeCopyStay,
+    Mutant::LogNameNotSynced,
+    Mutant::UncommittedTreeKept,
+    Mutant::SnapshotNamedLate,
+    Mutant::EphemeralsSurvive,
+    Mutant::ExpiredBeforeClose,
+    Mutant::DamagedMemberVotes,
+    Mutant::HeldPastExpiry,
+    Mutant::UncommittedResultsDelivered,
+];
+const QUICK_SEEDS: u64 = 100;
+
+/// The result of the search for one bug.
+struct Search {
+    seeds: u64,
+    /// The first failure that the bug has caused.
+    failure: Option<Failure>,
+}
+
+pub fn find_all(arguments: &Arguments, options: Options) -> ExitCode {
+    let mutants = if arguments.quick { QUICK_MUTANTS } else { Mutant::ALL };
+    let fits_mode = |mutant: &Mutant| arguments.mode.is_none_or(|mode| (mode == Mode::Mild) == is_mild(*mutant));
+    let mut found = 0;
+    let mut survived = 0;
+
+    for mutant in mutants.iter().copied().filter(fits_mode) {
+        let started = Instant::now();
+        let Search { seeds, failure } = find(arguments, Options { mutant: Some(mutant), ..options });
+        let elapsed_s = started.elapsed().as_secs_f64();
+
+        if let Some(failure) = failure {
+            found += 1;
+            println!("found     {seeds:>6} seeds {elapsed_s:>6.1} s  {mutant:?}: {}", failure.what);
+        } else {
+            survived += 1;
+            println!("SURVIVES  {seeds:>6} seeds {elapsed_s:>6.1} s  {mutant:?}: {}", mutant.text());
+        }
+    }
+    conclude(found, survived)
+}
+
+/// Searches for the bug in `options`.
+fn find(arguments: &Arguments, options: Options) -> Search {
+    let deadline = Instant::now() + Duration::from_secs(arguments.mutant_timeout_s);
+    let mut search = Search { seeds: 0, failure: None };
+
+    run_seeds(arguments, options, Limit::Deadline(deadline), |result| {
+        search.seeds += 1;
+        // Other threads still deliver results after the first failure. They must not replace it.
+        if search.failure.is_none() {
+            search.failure = result.err().filter(|failure| passes_without_mutant(arguments, failure.seed, options));
+        }
+
+        let is_exhausted = arguments.quick && search.seeds >= QUICK_SEEDS;
+        if search.failure.is_some() || is_exhausted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    search
+}
+
+/// A seed that also fails without the mutant has not found it.
+fn passes_without_mutant(arguments: &Arguments, seed: u64, options: Options) -> bool {
+    let mode = arguments.mode_of(seed, options.mutant);
+    run_in(mode, seed, Options { mutant: None, ..options }).is_ok()
+}
