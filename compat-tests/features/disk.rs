@@ -184,7 +184,7 @@ fn on_a_small_volume(home: &Path, more: &str) -> Option<Server> {
 }
 
 fn is_writing_a_snapshot(server: &Server) -> bool {
-    let mut threads = fs::read_dir(format!("/proc/{}/task", server.child.id())).unwrap().flatten();
+    let mut threads = fs::read_dir(format!("/proc/{}/task", server.process.id())).unwrap().flatten();
     threads.any(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name == "snapshot\n"))
 }
 

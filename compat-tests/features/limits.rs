@@ -4,6 +4,11 @@
 // Helpers of tests are tests, which clippy does not know.
 #![allow(clippy::unwrap_used)]
 
+#[path = "../lib/program.rs"]
+mod program;
+#[path = "../lib/raw_client.rs"]
+mod raw_client;
+
 use oxkeeper::client::{Client, CreateMode, Error, Events, Options};
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::jute::Encode;
@@ -12,10 +17,10 @@ use oxkeeper::proto::records::ConnectRequest;
 use oxkeeper::proto::{ErrorCode, OpCode};
 use oxkeeper::server::Server;
 use oxkeeper::store::{Dirs, RealDisk, purge};
-use std::io::{BufRead, BufReader, Read, Write};
+use program::launcher::Process;
+use raw_client::{Connection, frame, put_request};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -153,45 +158,25 @@ fn an_identity_above_its_rate_is_refused_and_served_again_a_moment_later() {
     server.stop().unwrap();
 }
 
-/// A server of its own process, whose memory is its own.
-struct Process {
-    child: Child,
-    address: SocketAddr,
+/// Starts a server in its own process, so that its memory can be measured. The address comes from its JSON log.
+fn start_process(directory: &Path, more: &str) -> (Process, SocketAddr) {
+    let file = directory.join("zoo.cfg");
+    std::fs::write(&file, text(&directory.join("data"), more)).unwrap();
+    let (process, lines) =
+        Process::start_with_lines(program::command().arg(&file).env("OXKEEPER_LOG_FORMAT", "json")).unwrap();
+
+    let address = lines.iter().find_map(|line| {
+        let line: serde_json::Value = serde_json::from_str(&line).unwrap();
+        let fields = &line["fields"];
+        (fields["message"] == "ready").then(|| fields["address"].as_str().unwrap().parse().unwrap())
+    });
+    (process, address.unwrap())
 }
 
-impl Process {
-    fn start(folder: &Path, more: &str) -> Self {
-        let file = folder.join("zoo.cfg");
-        std::fs::write(&file, text(&folder.join("data"), more)).unwrap();
-        let mut child = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
-            .arg(&file)
-            .env("OXKEEPER_LOG_FORMAT", "json")
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let address = lines.find_map(|line| {
-            let line: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
-            let fields = &line["fields"];
-            (fields["message"] == "ready").then(|| fields["address"].as_str().unwrap().parse().unwrap())
-        });
-        // Its pipe must not fill up.
-        std::thread::spawn(move || lines.for_each(drop));
-        Process { child, address: address.unwrap() }
-    }
-
-    fn resident_mb(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() >> 10
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+fn resident_mb(process: &Process) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() >> 10
 }
 
 #[test]
@@ -209,8 +194,8 @@ fn a_memory_budget_knows_that_pages_without_nodes_are_room() {
 fn memory_runs_out(budget_mb: u64, size: usize) {
     let folder = tempfile::tempdir().unwrap();
     let more = format!("memoryBudgetInMb={budget_mb}\nforceSync=no\nsnapCount=1000000\nsnapSizeLimitInKb=0\n");
-    let process = Process::start(folder.path(), &more);
-    run(process.address, async |client, _events| {
+    let (process, address) = start_process(folder.path(), &more);
+    run(address, async |client, _events| {
         let data = vec![7; size];
         let mut made = 0;
         let refused = loop {
@@ -218,11 +203,11 @@ fn memory_runs_out(budget_mb: u64, size: usize) {
                 None => made += 1,
                 Some(error) => break error,
             }
-            assert!(made * size < 900_000_000, "{} MB", process.resident_mb());
+            assert!(made * size < 900_000_000, "{} MB", resident_mb(&process));
         };
         assert_eq!(refused, ErrorCode::QUOTA_EXCEEDED);
         assert!(made > 20, "{made} nodes");
-        assert!(process.resident_mb() < 2 * budget_mb, "{} MB", process.resident_mb());
+        assert!(resident_mb(&process) < 2 * budget_mb, "{} MB", resident_mb(&process));
         assert_eq!(client.get_data("/0", false).await.unwrap().0.unwrap().len(), data.len(), "reads go on");
         for node in 0..made {
             client.delete(&format!("/{node}"), -1).await.unwrap();
@@ -231,56 +216,36 @@ fn memory_runs_out(budget_mb: u64, size: usize) {
     });
 }
 
-fn frame(body: &[u8]) -> Vec<u8> {
-    [&(body.len() as u32).to_be_bytes()[..], body].concat()
+/// Opens a session on a socket with small buffers.
+fn connect_with_small_buffers(address: SocketAddr) -> Connection {
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    socket.set_recv_buffer_size(4 << 10).unwrap();
+    socket.set_send_buffer_size(4 << 10).unwrap();
+    socket.connect(&address.into()).unwrap();
+    socket.set_write_timeout(Some(Duration::from_secs(10))).unwrap();
+    let mut connection = Connection::over(socket.into(), PATIENCE).unwrap();
+
+    let password = [0; 16];
+    let connect = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: 0,
+        timeout_ms: 40_000,
+        session_id: 0,
+        password: Some(&password),
+    };
+    connection.send(&frame(&connect.to_bytes())).unwrap();
+    connection.receive().unwrap();
+    connection
 }
 
 fn request(xid: i32, op: OpCode, body: &[u8]) -> Vec<u8> {
-    frame(&[&xid.to_be_bytes()[..], &op.0.to_be_bytes(), body].concat())
+    let mut bytes = Vec::new();
+    put_request(&mut bytes, xid, op.0, body);
+    bytes
 }
 
-/// A client of the protocol's bytes, whose socket holds little.
-struct Bare(std::net::TcpStream);
-
-impl Bare {
-    fn connect(address: SocketAddr) -> Bare {
-        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-        socket.set_recv_buffer_size(4 << 10).unwrap();
-        socket.set_send_buffer_size(4 << 10).unwrap();
-        socket.connect(&address.into()).unwrap();
-        let mut bare = Bare(socket.into());
-        bare.0.set_nodelay(true).unwrap();
-        bare.0.set_write_timeout(Some(Duration::from_secs(10))).unwrap();
-        bare.0.set_read_timeout(Some(PATIENCE)).unwrap();
-        let password = [0; 16];
-        let connect = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: 0,
-            timeout_ms: 40_000,
-            session_id: 0,
-            password: Some(&password),
-        };
-        bare.say(&frame(&connect.to_bytes()));
-        bare.hear();
-        bare
-    }
-
-    fn say(&mut self, frames: &[u8]) {
-        self.0.write_all(frames).unwrap();
-    }
-
-    fn ask(&mut self, xid: i32, op: OpCode, body: &[u8]) {
-        self.say(&request(xid, op, body));
-    }
-
-    /// The xid of the next reply.
-    fn hear(&mut self) -> i32 {
-        let mut length = [0; 4];
-        self.0.read_exact(&mut length).unwrap();
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.0.read_exact(&mut frame).unwrap();
-        i32::from_be_bytes(*frame.first_chunk().unwrap())
-    }
+fn next_reply_xid(connection: &mut Connection) -> i32 {
+    i32::from_be_bytes(*connection.receive().unwrap().first_chunk().unwrap())
 }
 
 /// kazoo writes a request to its end before it reads an answer; a client of C ends its session and does not wait.
@@ -291,22 +256,22 @@ fn what_a_client_says_before_it_reads_is_heard() {
     let address = server.address();
     let large = vec![7; 900_000];
     run(address, async |client, _| create(&client, "/large", &large).await.unwrap());
-    let mut client = Bare::connect(address);
+    let mut client = connect_with_small_buffers(address);
     let path = |path: &str| [&(path.len() as u32).to_be_bytes()[..], path.as_bytes()].concat();
     let acl = [&1u32.to_be_bytes()[..], &31u32.to_be_bytes(), &path("world"), &path("anyone")].concat();
     let ephemeral = [&path("/mine")[..], &0u32.to_be_bytes(), &acl, &1u32.to_be_bytes()].concat();
-    client.ask(1, OpCode::CREATE, &ephemeral);
-    assert_eq!(client.hear(), 1);
+    client.send(&request(1, OpCode::CREATE, &ephemeral)).unwrap();
+    assert_eq!(next_reply_xid(&mut client), 1);
     // More than the sockets hold.
     let reads = 2..22;
     let get = [&path("/large")[..], &[0]].concat();
-    reads.clone().for_each(|xid| client.ask(xid, OpCode::GET_DATA, &get));
+    reads.clone().for_each(|xid| client.send(&request(xid, OpCode::GET_DATA, &get)).unwrap());
     let set = [&path("/large")[..], &(large.len() as u32).to_be_bytes(), &large, &(-1i32).to_be_bytes()].concat();
-    client.ask(22, OpCode::SET_DATA, &set);
-    reads.clone().chain([22]).for_each(|xid| assert_eq!(client.hear(), xid));
+    client.send(&request(22, OpCode::SET_DATA, &set)).unwrap();
+    reads.clone().chain([22]).for_each(|xid| assert_eq!(next_reply_xid(&mut client), xid));
     // In one piece: a socket that is closed with answers unread drops what it has not sent.
     let reads = reads.flat_map(|xid| request(xid, OpCode::GET_DATA, &get));
-    client.say(&Vec::from_iter(reads.chain(request(23, OpCode::CLOSE_SESSION, &[]))));
+    client.send(&Vec::from_iter(reads.chain(request(23, OpCode::CLOSE_SESSION, &[])))).unwrap();
     drop(client);
     let begin = Instant::now();
     run(address, async |client, _| {

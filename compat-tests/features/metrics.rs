@@ -4,6 +4,9 @@
 // Helpers of tests are tests, which clippy does not know.
 #![allow(clippy::unwrap_used)]
 
+#[path = "../lib/raw_client.rs"]
+mod raw_client;
+
 use oxkeeper::client::{Client, CreateMode, Options};
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::proto::acl::Acl;
@@ -12,6 +15,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
+use std::time::Duration;
 
 const PROMETHEUS: &str = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
      metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort=0\n";
@@ -25,11 +29,7 @@ fn config(folder: &Path, more: &str) -> Config {
 }
 
 fn ask(address: SocketAddr, request: &str) -> String {
-    let mut socket = TcpStream::connect(address).unwrap();
-    socket.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).unwrap();
-    answer
+    raw_client::ask(address, request, Duration::from_secs(60)).unwrap()
 }
 
 fn get(address: SocketAddr, path: &str) -> (String, String) {

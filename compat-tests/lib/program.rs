@@ -3,36 +3,52 @@
 // Each test program uses a part of it.
 #![allow(dead_code)]
 
+pub mod launcher;
+
+use launcher::{Port, Process};
 use oxkeeper::client::{Client, Options};
-use std::fs::{self, File};
+use rustix::process::Signal;
+use std::fs;
 use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const TIMEOUT: Duration = Duration::from_secs(45);
 
-/// A free port below the ephemeral range, so that no outgoing connection takes it before the server does.
+/// A port that stays reserved until this process ends.
 pub fn free_port() -> u16 {
-    let reserve = |port| {
-        // The UDP port of the same number stays bound, and tells other tests and processes that the TCP port is taken.
-        let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
-        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
-        std::mem::forget(reservation);
-        Some(port)
-    };
-    (12_500..14_500).find_map(reserve).unwrap()
+    let port = Port::reserve().unwrap();
+    let number = port.address.port();
+    std::mem::forget(port);
+    number
+}
+
+/// A command for the program, without arguments.
+pub fn command() -> Command {
+    command_under(&[])
+}
+
+/// The same, as the last argument of a command that executes it.
+pub fn command_under(wrapper: &[&str]) -> Command {
+    let words = [wrapper, &[PROGRAM]].concat();
+    let mut command = Command::new(words[0]);
+    command.args(&words[1..]);
+    command
+}
+
+/// Runs a command to its end, with this standard input.
+pub fn output_of(command: &mut Command, input: &str) -> Output {
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    child.wait_with_output().unwrap()
 }
 
 /// Runs a command that must succeed.
 pub fn run(arguments: &[&str], input: &str) {
-    let mut command = Command::new(PROGRAM);
-    let mut child =
-        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
+    let output = output_of(command().args(arguments), input);
     let said = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&said));
 }
@@ -41,7 +57,7 @@ pub fn run(arguments: &[&str], input: &str) {
 pub struct Server {
     pub address: SocketAddr,
     pub home: PathBuf,
-    pub child: Child,
+    pub process: Process,
     command: Command,
 }
 
@@ -61,37 +77,27 @@ impl Server {
             address.port()
         );
         fs::write(home.join("zoo.cfg"), config).unwrap();
-        let log = File::options().create(true).append(true).open(home.join("log")).unwrap();
-        let words = [wrapper, &[PROGRAM, "server"]].concat();
-        let mut command = Command::new(words[0]);
-        command.args(&words[1..]).arg(home.join("zoo.cfg")).stdout(log.try_clone().unwrap()).stderr(log);
-        Server { address, home: home.to_owned(), child: command.spawn().unwrap(), command }
+
+        let mut command = command_under(wrapper);
+        command.arg("server").arg(home.join("zoo.cfg"));
+        let process = Process::start_with_log(&mut command, &home.join("log")).unwrap();
+        Server { address, home: home.to_owned(), process, command }
     }
 
     /// Starts the process again, after killing it if it still runs.
     pub fn restart(&mut self) {
-        self.kill();
-        self.child = self.command.spawn().unwrap();
-    }
-
-    fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill();
+        self.process = Process::start_with_log(&mut self.command, &self.home.join("log")).unwrap();
     }
 
     /// Sends SIGTERM.
     pub fn terminate(&self) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+        self.process.signal(Signal::TERM).unwrap();
     }
 
     /// Waits for the process to end.
     pub fn exit_code(&mut self) -> Option<i32> {
-        let started = Instant::now();
-        while self.child.try_wait().unwrap().is_none() {
-            self.pause(started);
-        }
-        self.child.wait().unwrap().code()
+        self.process.wait(TIMEOUT).unwrap_or_else(|problem| panic!("{problem}")).code()
     }
 
     /// Waits until the log contains this text.
@@ -122,11 +128,5 @@ impl Server {
                 Err(_) => self.pause(started),
             }
         }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
     }
 }

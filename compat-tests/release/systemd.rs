@@ -3,21 +3,17 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used)]
 
-use rustix::process::{Pid, Signal, kill_process};
-use std::net::TcpListener;
+#[path = "../lib/program.rs"]
+mod program;
+
+use program::launcher::Process;
+use rustix::process::Signal;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_member_without_a_quorum_is_ready_and_reports_its_stop() {
@@ -29,28 +25,27 @@ fn a_member_without_a_quorum_is_ready_and_reports_its_stop() {
             false => (path.clone(), SocketAddr::from_pathname(&path)),
         };
         let systemd = UnixDatagram::bind_addr(&address.unwrap()).unwrap();
-        systemd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        systemd.set_read_timeout(Some(TIMEOUT)).unwrap();
         let next = || {
             let mut buffer = [0; 256];
             let length = systemd.recv(&mut buffer).unwrap();
             String::from_utf8_lossy(&buffer[..length]).lines().next().unwrap().to_owned()
         };
 
-        let listeners = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [a, b, c, d] = listeners.map(|listener| listener.local_addr().unwrap().port());
+        let [a, b, c, d] = [(); 4].map(|()| program::free_port());
         let zoo_cfg = format!(
             "dataDir=.\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\ninitLimit=5\nsyncLimit=2\n\
              server.1=127.0.0.1:{a}:{b}\nserver.2=127.0.0.1:{c}:{d}\n"
         );
         std::fs::write(home.path().join("zoo.cfg"), zoo_cfg).unwrap();
         std::fs::write(home.path().join("myid"), "1").unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        let mut command = program::command();
         command.args(["server", "zoo.cfg"]).current_dir(home.path()).env("NOTIFY_SOCKET", variable);
-        let mut server = Killed(command.stdout(Stdio::null()).spawn().unwrap());
+        let mut server = Process::start(command.stdout(Stdio::null())).unwrap();
 
         assert_eq!([next(), next()], ["STATUS=Loading the data", "READY=1"]);
-        kill_process(Pid::from_child(&server.0), Signal::TERM).unwrap();
+        server.signal(Signal::TERM).unwrap();
         assert_eq!(next(), "STOPPING=1");
-        assert_eq!(server.0.wait().unwrap().code(), Some(143));
+        assert_eq!(server.wait(TIMEOUT).unwrap().code(), Some(143));
     }
 }

@@ -4,21 +4,26 @@
 // Helpers of tests are tests, which clippy does not know.
 #![allow(clippy::unwrap_used)]
 
+#[path = "../lib/program.rs"]
+mod program;
+
 use oxkeeper::client::{Client, CreateMode, Error, Op, Options};
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::proto::ErrorCode;
 use oxkeeper::proto::acl::Acl;
 use oxkeeper::server::Server;
+use program::launcher::Process;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 const ROUNDS: usize = 20;
 const WRITERS: usize = 4;
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn start(data: &Path, more: &str) -> Server {
     let text = format!(
@@ -30,7 +35,7 @@ fn start(data: &Path, more: &str) -> Server {
 }
 
 fn oxkeeper(words: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_oxkeeper")).args(words).output().unwrap()
+    program::command().args(words).output().unwrap()
 }
 
 /// Runs a tool that must succeed, and gives what it printed.
@@ -39,16 +44,6 @@ fn done(words: &[&str]) -> String {
     let printed = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{words:?}: {printed}{}", String::from_utf8_lossy(&output.stderr));
     printed
-}
-
-/// A tool that goes on until it is told to end, by the test or by its failure.
-struct Following(Child);
-
-impl Drop for Following {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 fn name(path: &Path) -> &str {
@@ -212,15 +207,12 @@ fn a_continuous_backup_follows_until_it_is_told_to_stop() {
     let server = start(&data, "snapCount=150\n");
     let load = Load::on(server.address());
     load.advance(50);
-    let following = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
-        .args(["backup", name(&data), name(&backup), "--follow", "--interval", "0.05"])
-        .stdout(Stdio::null())
-        .spawn()
-        .unwrap();
-    let mut following = Following(following);
+    let mut command = program::command();
+    command.args(["backup", name(&data), name(&backup), "--follow", "--interval", "0.05"]);
+    let mut following = Process::start(command.stdout(Stdio::null())).unwrap();
     let zxid = || i64::from_str_radix(&manifest(&backup)["zxid"].as_str().unwrap()[2..], 16).unwrap();
     while !backup.join("backup.json").exists() {
-        assert!(following.0.try_wait().unwrap().is_none(), "it has ended");
+        following.check_alive().unwrap();
         std::thread::sleep(Duration::from_millis(10));
     }
     let first = zxid();
@@ -234,13 +226,11 @@ fn a_continuous_backup_follows_until_it_is_told_to_stop() {
         if zxid() >= end {
             break;
         }
-        assert!(following.0.try_wait().unwrap().is_none(), "it has ended");
+        following.check_alive().unwrap();
         std::thread::sleep(Duration::from_millis(10));
     }
     assert!(zxid() > first + 400, "{first:#x} and {:#x}", zxid());
-    // By its id alone; the signal asks it to end in order.
-    let stopped = Command::new("kill").args(["-TERM", &following.0.id().to_string()]).status().unwrap();
-    assert!(stopped.success() && following.0.wait().unwrap().success());
+    assert!(following.stop(STOP_TIMEOUT).unwrap().success());
     server.stop().unwrap();
     let manifest = manifest(&backup);
     assert_eq!(manifest["digest"], logged(&data, manifest["zxid"].as_str().unwrap()));

@@ -4,6 +4,9 @@
 // Helpers of tests are tests, which clippy does not know.
 #![allow(clippy::unwrap_used)]
 
+#[path = "../lib/raw_client.rs"]
+mod raw_client;
+
 use clap::{Parser, ValueEnum};
 use oxkeeper::bench::{Args, Report, Workload, measure};
 use oxkeeper::client::{Client, CreateMode, Error, Event, Events, Op, OpResult, Options, WatchMode};
@@ -280,23 +283,19 @@ fn mntr_counts_syncs_and_no_proposals_on_a_standalone_server() {
             client.create(path, Some(b""), &Acl::open_unsafe(), CreateMode::Persistent).await.unwrap();
         }
     });
-    let answer = |word: &[u8; 4]| {
-        let mut socket = std::net::TcpStream::connect(fixture.address).unwrap();
-        std::io::Write::write_all(&mut socket, word).unwrap();
-        std::io::read_to_string(socket).unwrap()
-    };
+    let answer = |word| raw_client::ask(fixture.address, word, Duration::from_secs(60)).unwrap();
     let value = |text: &str, name: &str| -> i64 {
         let line = text.lines().find(|line| line.split('\t').next() == Some(name)).unwrap_or_else(|| panic!("{text}"));
         line.split('\t').nth(1).unwrap().parse().unwrap()
     };
-    let mut mntr = answer(b"mntr");
+    let mut mntr = answer("mntr");
     // The last write is counted a moment after its answer.
     for _ in 0..500 {
         if value(&mntr, "zk_cnt_fsynctime") >= 3 {
             break;
         }
         std::thread::sleep(std::time::Duration::from_millis(10));
-        mntr = answer(b"mntr");
+        mntr = answer("mntr");
     }
     for name in ["zk_proposal_count", "zk_commit_count", "zk_snap_count", "zk_diff_count"] {
         assert_eq!(value(&mntr, name), 0, "{name}");
@@ -305,6 +304,6 @@ fn mntr_counts_syncs_and_no_proposals_on_a_standalone_server() {
     assert!(value(&mntr, "zk_cnt_fsynctime") >= 3, "{mntr}");
     assert!(value(&mntr, "zk_sum_sync_processor_batch_size") >= 3, "{mntr}");
     assert!(value(&mntr, "zk_cnt_snapshottime") >= 1, "{mntr}");
-    assert!(answer(b"srst").starts_with("Server stats reset"));
-    assert_eq!(value(&answer(b"mntr"), "zk_cnt_snapshottime"), 0);
+    assert!(answer("srst").starts_with("Server stats reset"));
+    assert_eq!(value(&answer("mntr"), "zk_cnt_snapshottime"), 0);
 }

@@ -3,11 +3,14 @@
 // Helpers of tests are tests, which clippy does not know.
 #![allow(clippy::unwrap_used)]
 
-use std::io::{BufRead, BufReader};
+#[path = "../lib/program.rs"]
+mod program;
+
+use program::launcher::{Process, send_signal};
+use rustix::process::Signal;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 /// Nothing that is waited for takes so long.
@@ -15,23 +18,17 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A `dev` and the lines it has not been asked for yet.
 struct Dev {
-    process: Child,
+    process: Process,
     lines: Receiver<String>,
 }
 
 impl Dev {
     fn start(data: &Path, port: u16, words: &[&str]) -> Self {
         // Tests that a script has put in the background ignore SIGINT, and so would it.
-        let mut process = Command::new("env")
-            .args(["--default-signal=INT", env!("CARGO_BIN_EXE_oxkeeper")])
-            .args(["dev", "--data", data.to_str().unwrap(), "--port", &port.to_string()])
-            .args(words)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let (tell, lines) = channel();
-        let out = BufReader::new(process.stdout.take().unwrap());
-        std::thread::spawn(move || out.lines().map_while(Result::ok).all(|line| tell.send(line).is_ok()));
+        let mut command = program::command_under(&["env", "--default-signal=INT"]);
+        command.args(["dev", "--data", data.to_str().unwrap(), "--port", &port.to_string()]).args(words);
+
+        let (process, lines) = Process::start_with_lines(&mut command).unwrap();
         Dev { process, lines }
     }
 
@@ -49,30 +46,19 @@ impl Dev {
         }
     }
 
-    /// By its number alone.
-    fn signal(&self, signal: &str) {
-        kill(signal, self.process.id());
-    }
-
     /// The exit code.
-    fn end(mut self, signal: &str) -> Option<i32> {
-        self.signal(signal);
+    fn end(mut self, signal: Signal) -> Option<i32> {
+        self.process.signal(signal).unwrap();
         self.until("all members have stopped", 0);
-        self.process.wait().unwrap().code()
+        self.process.wait(TIMEOUT).unwrap().code()
     }
 }
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        if self.process.try_wait().is_ok_and(|status| status.is_none()) {
-            self.signal("TERM");
-            let _ = self.process.wait();
-        }
+        // After SIGTERM, `dev` waits until its members have stopped.
+        let _ = self.process.stop(TIMEOUT);
     }
-}
-
-fn kill(signal: &str, process: u32) {
-    assert!(Command::new("kill").args([&format!("-{signal}"), &process.to_string()]).status().unwrap().success());
 }
 
 /// Role and process of each member, from the lines of a table.
@@ -86,11 +72,7 @@ fn members(lines: &[String]) -> Vec<(String, u32)> {
 }
 
 fn cli(servers: &str, words: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
-        .args(["cli", "-q", "-server", servers])
-        .args(words)
-        .output()
-        .unwrap();
+    let output = program::command().args(["cli", "-q", "-server", servers]).args(words).output().unwrap();
     assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
@@ -123,7 +105,7 @@ fn an_ensemble_starts_serves_outlives_its_leader_and_ends() {
     cli(&servers, &["create", "/before", "x"]);
 
     let leader = before.iter().find(|(role, _)| role == "leader").unwrap().1;
-    kill("KILL", leader);
+    send_signal(leader, Signal::KILL).unwrap();
     let died = dev.until("exited: ", 0);
     assert!(died[0].contains("killed by SIGKILL; to restart it: oxkeeper server "), "{died:?}");
     let after = members(&dev.until("serving with a quorum", 3));
@@ -132,7 +114,7 @@ fn an_ensemble_starts_serves_outlives_its_leader_and_ends() {
     cli(&servers, &["create", "/after", "y"]);
     assert_eq!(cli(&servers, &["get", "/before"]), "x\n");
 
-    assert_eq!(dev.end("INT"), Some(130));
+    assert_eq!(dev.end(Signal::INT), Some(130));
     for (_, process) in before {
         assert!(!Path::new(&format!("/proc/{process}")).exists(), "{process} was left");
     }
@@ -140,7 +122,7 @@ fn an_ensemble_starts_serves_outlives_its_leader_and_ends() {
     let dev = Dev::start(folder.path(), port, &[]);
     dev.until("ready: ", 0);
     assert_eq!(cli(&servers, &["get", "/after"]), "y\n");
-    assert_eq!(dev.end("TERM"), Some(143));
+    assert_eq!(dev.end(Signal::TERM), Some(143));
 }
 
 #[test]
@@ -151,12 +133,11 @@ fn a_member_is_started_again_and_nobody_outlives_a_dev_that_was_killed() {
     let mut dev = Dev::start(folder.path(), port, &["--restart", "--set", "tickTime=500"]);
     let before = members(&dev.until("ready: ", 3));
     let (_, killed) = before.iter().find(|(role, _)| role == "follower").unwrap();
-    kill("KILL", *killed);
+    send_signal(*killed, Signal::KILL).unwrap();
     dev.until("restarting it", 0);
     let after = members(&dev.until("all members are serving again:", 3));
     assert_eq!(after.len(), 3, "{after:?}");
-    dev.process.kill().unwrap();
-    dev.process.wait().unwrap();
+    dev.process.kill();
     // The system tells them; they end in order.
     let waited = (0..1_200).any(|_| {
         std::thread::sleep(Duration::from_millis(100));
@@ -180,7 +161,7 @@ fn json_output_is_one_object_per_event() {
     let ready = next("ready");
     assert_eq!(ready["servers"], format!("127.0.0.1:{port}"));
     assert_eq!(ready["members"][0]["role"], "standalone");
-    kill("KILL", ready["members"][0]["process"].as_u64().unwrap() as u32);
+    send_signal(ready["members"][0]["process"].as_u64().unwrap() as u32, Signal::KILL).unwrap();
     assert_eq!(next("exited")["member"], 1);
     next("stopped");
 }
@@ -192,8 +173,7 @@ fn what_cannot_be_started_is_refused() {
     let port = taken.local_addr().unwrap().port().min(60_000).to_string();
     let data = folder.path().to_str().unwrap();
     for (words, expected) in [(&["--port", &port][..], "port"), (&["--set", "sslQuorum=true"], "ssl.quorum.keyStore")] {
-        let output =
-            Command::new(env!("CARGO_BIN_EXE_oxkeeper")).args(["dev", "--data", data]).args(words).output().unwrap();
+        let output = program::command().args(["dev", "--data", data]).args(words).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!((output.status.code(), said.contains(expected)), (Some(2), true), "{words:?}: {said}");
     }

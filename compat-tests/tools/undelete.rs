@@ -2,12 +2,13 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "../lib/program.rs"]
+mod program;
+
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::server::Server;
 use serde_json::{Value, json};
-use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 const BOB: &str = "digest:bob:secret";
 
@@ -31,12 +32,10 @@ impl Fixture {
 
     /// Runs the program in the home directory. Returns its exit code, standard output and standard error.
     fn run(&self, line: &str, input: &str) -> (i32, String, String) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        let mut command = program::command();
         command.args(line.split(' ')).current_dir(self.home.path()).env_remove("OXKEEPER_AUTH");
         command.env("OXKEEPER_SERVER", self.server.as_ref().unwrap().address().to_string());
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-        let output = child.wait_with_output().unwrap();
+        let output = program::output_of(&mut command, input);
         let text = |bytes| String::from_utf8(bytes).unwrap();
         (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
     }
@@ -218,7 +217,7 @@ fn a_backup_reaches_a_plaintext_port_although_the_environment_selects_tls() {
     let zk = Fixture::start();
     let server = zk.server.as_ref().unwrap().address();
     zk.script(&["create /a"]);
-    let output = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
+    let output = program::command()
         .args(["backup", "data", "copy", &format!("--server={server}")])
         .env("CLIENT_JVMFLAGS", "-Dzookeeper.client.secure=true")
         .current_dir(zk.home.path())

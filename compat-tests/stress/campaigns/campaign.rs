@@ -2,9 +2,10 @@
 //! the caller's; here is what must hold afterwards.
 
 use crate::dump::Dump;
+use crate::launcher::Process;
 use crate::load::{Counts, SHARED, Worker, open_and_close};
 use crate::model::Action;
-use crate::server::{Place, Process};
+use crate::server::Place;
 use crate::wire::{Refusal, Wire};
 use oxkeeper::client::Session;
 use rand::rngs::StdRng;
@@ -55,7 +56,7 @@ impl Campaign {
 
     /// Makes the nodes that everything stands on.
     pub fn prepare(&mut self, process: &mut Process) -> Result<(), String> {
-        let mut wire = Wire::open_soon(process.address, None, 0, || process.alive())?;
+        let mut wire = Wire::open_soon(self.place.address(), None, 0, || process.check_alive())?;
         let mut paths = vec!["/campaign".to_owned(), SHARED.into(), "/campaign/closed".into()];
         paths.extend(self.workers.iter().map(|worker| worker.root.clone()));
         for path in paths {
@@ -82,10 +83,10 @@ impl Campaign {
         death: impl FnOnce(Process) -> T,
     ) -> Result<T, String> {
         self.round += 1;
-        let address = process.address;
+        let address = self.place.address();
         let mut wires = Vec::new();
         for worker in &mut self.workers {
-            let wire = Wire::open_soon(address, worker.session, worker.last_zxid, || process.alive())
+            let wire = Wire::open_soon(address, worker.session, worker.last_zxid, || process.check_alive())
                 .map_err(|why| format!("{}: {why}", worker.root))?;
             if worker.session.is_some_and(|session| session.id != wire.session.id) {
                 return Err(format!("{}: another session was given", worker.root));
@@ -119,7 +120,7 @@ impl Campaign {
     /// Everything acknowledged is there, nothing impossible is, and no zxid went back.
     pub fn verify(&mut self, process: &mut Process) -> Result<Dump, String> {
         // A server that lost a transaction that we saw refuses us here.
-        let mut wire = Wire::open_soon(process.address, None, self.last_zxid, || process.alive())?;
+        let mut wire = Wire::open_soon(self.place.address(), None, self.last_zxid, || process.check_alive())?;
         let dump = Dump::read(&mut wire)?;
         let mut unanswered = Vec::new();
         for worker in &mut self.workers {
@@ -133,13 +134,13 @@ impl Campaign {
         }
         let sample = self.closed.len().saturating_sub(2);
         for (session, path) in self.closed.drain(..).skip(sample) {
-            match Wire::open(process.address, Some(session), 0) {
+            match Wire::open(self.place.address(), Some(session), 0) {
                 Err(Refusal::Session) => {}
                 Err(Refusal::Unreachable(why)) => return Err(why),
                 Ok(_) => return Err(format!("the session of {path} was closed, and is there again")),
             }
         }
-        self.check_mismatches(process.digest_mismatches()?)?;
+        self.check_mismatches(self.place.digest_mismatches()?)?;
         self.last_zxid = self.last_zxid.max(dump.last_zxid());
         wire.close().map_err(|error| error.to_string())?;
         Ok(dump)
@@ -201,10 +202,10 @@ impl Campaign {
     fn load_copy(&self, command: &str) -> Result<(Dump, u64), String> {
         let place = self.place.copy("copy")?;
         let mut process = place.start(command)?;
-        process.await_serving()?;
-        let mut wire = Wire::open_soon(process.address, None, 0, || process.alive())?;
+        place.await_serving(&mut process)?;
+        let mut wire = Wire::open_soon(place.address(), None, 0, || process.check_alive())?;
         let dump = Dump::read(&mut wire)?;
-        let mismatches = process.digest_mismatches()?;
+        let mismatches = place.digest_mismatches()?;
         process.kill();
         // After a mismatch, keep the copy and its server's log for diagnosis.
         if mismatches == 0 {

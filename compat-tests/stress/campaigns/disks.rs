@@ -3,9 +3,11 @@
 
 use crate::Args;
 use crate::campaign::Campaign;
-use crate::server::{Place, Process};
+use crate::launcher::Process;
+use crate::server::{Place, SERVER_TIMEOUT};
 use crate::wire::{Refusal, Wire};
 use rand::RngExt;
+use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -109,10 +111,10 @@ pub fn powercut(args: &Args, seed: u64) -> Result<String, String> {
     for round in 1..=args.rounds {
         let tell = |why| format!("round {round}: {why}");
         let millis = campaign.rng.random_range(20..700);
-        let death = |process: Process| {
+        let death = |mut process: Process| {
             // A machine without power runs no program: an fsync that overlaps the cut may return success and be no such
             // thing, and nobody must be left to say so to a client.
-            process.pause();
+            let _ = process.signal(Signal::STOP);
             image.cut()?;
             process.kill();
             image.unmount()?;
@@ -131,7 +133,7 @@ pub fn powercut(args: &Args, seed: u64) -> Result<String, String> {
     // And one that runs on without its disk ends by itself.
     let ended = campaign.load(process, Duration::from_millis(300), |mut process| {
         image.cut()?;
-        Ok::<_, String>(process.wait(PATIENCE))
+        Ok::<_, String>(process.wait(PATIENCE).ok())
     })??;
     match ended {
         Some(status) if !status.success() => Ok(format!("rounds={} {summary}", args.rounds)),
@@ -167,18 +169,18 @@ fn full_log(args: &Args, seed: u64) -> Result<String, String> {
         image.fill(4 << 20).map_err(tell)?;
         let address = campaign.place.address();
         let before = times_said(&campaign.place, FULL);
-        let place = campaign.place.copy_of_paths();
+        let place = campaign.place.clone();
         let death = |mut process: Process| {
             let started = Instant::now();
             while times_said(&place, FULL) == before {
-                process.alive()?;
+                process.check_alive()?;
                 if started.elapsed() > PATIENCE {
                     return Err("the server does not report the full disk".to_owned());
                 }
                 std::thread::sleep(Duration::from_millis(20));
             }
             std::thread::sleep(Duration::from_secs(2));
-            process.alive()?;
+            process.check_alive()?;
             // The port stays open for `oxkeeper status`, but must give no client a session or an expiry.
             if !matches!(Wire::open(address, None, 0), Err(Refusal::Unreachable(_))) {
                 return Err("the disk is full, and a client still gets a handshake".to_owned());
@@ -192,7 +194,7 @@ fn full_log(args: &Args, seed: u64) -> Result<String, String> {
         image.free()?;
         campaign.verify(&mut process).map_err(tell)?;
     }
-    process.stop()?;
+    process.stop(SERVER_TIMEOUT)?;
     Ok(format!("rounds=3 {}", campaign.summary()))
 }
 
@@ -208,7 +210,7 @@ fn full_snapshots(args: &Args, seed: u64) -> Result<String, String> {
     image.fill(8 << 10)?;
     let before = times_said(&campaign.place, "snapshot failed");
     for _ in 0..3 {
-        let still = |mut process: Process| process.alive().map(|()| process.kill());
+        let still = |mut process: Process| process.check_alive().map(|()| process.kill());
         campaign.load(process, Duration::from_secs(1), still).and_then(|result| result)?;
         process = campaign.place.start(&args.server)?;
         campaign.verify(&mut process).map_err(|why| format!("no room for snapshots: {why}"))?;
@@ -219,13 +221,13 @@ fn full_snapshots(args: &Args, seed: u64) -> Result<String, String> {
     }
     image.free()?;
     let written = times_said(&campaign.place, "snapshot written");
-    campaign.load(process, Duration::from_secs(1), Process::kill)?;
+    campaign.load(process, Duration::from_secs(1), |mut process| process.kill())?;
     if times_said(&campaign.place, "snapshot written") == written {
         return Err("there is space again, and no snapshot is written".into());
     }
     process = campaign.place.start(&args.server)?;
     campaign.verify(&mut process)?;
-    process.stop()?;
+    process.stop(SERVER_TIMEOUT)?;
     Ok(format!("failed-snapshots={failed} {}", campaign.summary()))
 }
 
@@ -240,7 +242,7 @@ fn failing_sync(args: &Args, seed: u64) -> Result<String, String> {
     let mut campaign = Campaign::new(place, seed, args.sessions);
     let mut process = campaign.place.start(&args.server)?;
     campaign.prepare(&mut process)?;
-    process.stop()?;
+    process.stop(SERVER_TIMEOUT)?;
     for _ in 0..4 {
         // The sessions must open first, and each takes up to three calls.
         let when = 3 * args.sessions + campaign.rng.random_range(5..60);
@@ -248,7 +250,7 @@ fn failing_sync(args: &Args, seed: u64) -> Result<String, String> {
         let inject = format!("-e trace={calls} -e inject={calls}:error=EIO:when={when}+");
         process = campaign.place.start(&format!("strace -f -qq -o /dev/null {inject} {}", args.server))?;
         let death = |mut process: Process| {
-            let ended = process.wait(PATIENCE);
+            let ended = process.wait(PATIENCE).ok();
             if ended.is_none() {
                 process.kill_children();
             }
@@ -257,8 +259,10 @@ fn failing_sync(args: &Args, seed: u64) -> Result<String, String> {
         campaign.load(process, Duration::from_millis(100), death).and_then(|result| result)?;
         process = campaign.place.start(&args.server)?;
         campaign.verify(&mut process)?;
-        Wire::open_soon(process.address, None, 0, || process.alive())?.close().map_err(|error| error.to_string())?;
-        process.stop()?;
+        Wire::open_soon(campaign.place.address(), None, 0, || process.check_alive())?
+            .close()
+            .map_err(|error| error.to_string())?;
+        process.stop(SERVER_TIMEOUT)?;
     }
     Ok(format!("rounds=4 {}", campaign.summary()))
 }

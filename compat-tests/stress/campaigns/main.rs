@@ -4,15 +4,20 @@
 mod campaign;
 mod disks;
 mod dump;
+#[path = "../../lib/launcher.rs"]
+mod launcher;
 mod load;
 mod model;
+#[path = "../../lib/raw_client.rs"]
+mod raw_client;
 mod server;
 mod wire;
 
 use campaign::Campaign;
 use clap::{Parser, ValueEnum};
+use launcher::tail;
 use rand::RngExt;
-use server::{Place, tail};
+use server::{Place, SERVER_TIMEOUT};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -105,11 +110,11 @@ fn kill9(args: &Args, seed: u64) -> Result<String, String> {
     for round in 1..=args.rounds {
         let tell = |why| format!("round {round}: {why}");
         let millis = campaign.rng.random_range(20..700);
-        campaign.load(process, Duration::from_millis(millis), server::Process::kill).map_err(tell)?;
+        campaign.load(process, Duration::from_millis(millis), |mut process| process.kill()).map_err(tell)?;
         campaign.vary(false);
         // It may die while it starts, too.
         while campaign.rng.random_ratio(1, 3) {
-            let starting = campaign.place.start(&args.server)?;
+            let mut starting = campaign.place.start(&args.server)?;
             std::thread::sleep(Duration::from_micros(campaign.rng.random_range(0..60_000)));
             starting.kill();
             early += 1;
@@ -132,10 +137,10 @@ fn kill9(args: &Args, seed: u64) -> Result<String, String> {
             eprintln!("round {round}: {} nodes, {}", dump.nodes.len(), campaign.summary());
         }
     }
-    process.stop()?;
+    process.stop(SERVER_TIMEOUT)?;
     process = campaign.place.start(&args.server)?;
     campaign.verify(&mut process).map_err(|why| format!("after the end: {why}"))?;
-    process.stop()?;
+    process.stop(SERVER_TIMEOUT)?;
     Ok(format!(
         "rounds={} killed-while-starting={early} compared-with-java={compared} {}",
         args.rounds,
@@ -150,24 +155,24 @@ fn handover(args: &Args, seed: u64) -> Result<String, String> {
     let mut campaign = Campaign::new(Place::new(&args.work)?, seed, args.sessions);
     campaign.vary(false);
     let mut process = campaign.place.start(servers[0])?;
-    process.await_serving()?;
+    campaign.place.await_serving(&mut process)?;
     campaign.prepare(&mut process)?;
     for round in 1..=args.rounds {
         let (from, to) = (servers[(round + 1) as usize % 2], servers[round as usize % 2]);
         let tell = |why| format!("round {round}: {why}");
         let millis = campaign.rng.random_range(200..2500);
-        campaign.load(process, Duration::from_millis(millis), server::Process::kill).map_err(tell)?;
+        campaign.load(process, Duration::from_millis(millis), |mut process| process.kill()).map_err(tell)?;
         campaign.vary(false);
         let other = if from == java { campaign.tree_of_java_files(java) } else { campaign.tree_of_copy(from) };
         let other = other.map_err(tell)?;
         process = campaign.place.start(to)?;
-        process.await_serving().map_err(tell)?;
+        campaign.place.await_serving(&mut process).map_err(tell)?;
         let dump = campaign.verify(&mut process).map_err(tell)?;
         if let Some(why) = dump.differs(&other) {
             return Err(tell(format!("the two servers see different trees: {why}")));
         }
         eprintln!("round {round}: {} nodes, {}", dump.nodes.len(), campaign.summary());
     }
-    process.stop()?;
+    process.stop(SERVER_TIMEOUT)?;
     Ok(format!("rounds={} {}", args.rounds, campaign.summary()))
 }

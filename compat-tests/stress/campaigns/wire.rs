@@ -1,13 +1,14 @@
 //! One connection with its session, blocking: frames out, frames in. Knows requests as bytes only; what they mean is in
 //! `model`, who sends them in `load`.
 
+use crate::raw_client::{Connection, put_request};
 use oxkeeper::client::{Options, Session, connect_request, session_of};
 use oxkeeper::jute::{Decode, Encode, Reader};
 use oxkeeper::proto::OpCode;
 use oxkeeper::proto::records::{PathRequest, PathWatchRequest, ReplyHeader};
 use std::borrow::Cow;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// A living server answers within this, also on a busy machine.
@@ -26,8 +27,7 @@ pub enum Refusal {
 
 /// A connection.
 pub struct Wire {
-    stream: TcpStream,
-    input: Vec<u8>,
+    connection: Connection,
     output: Vec<u8>,
     pub session: Session,
 }
@@ -42,17 +42,13 @@ impl Wire {
     /// Opens a session, or resumes one.
     pub fn open(address: SocketAddr, resume: Option<Session>, last_zxid: i64) -> Result<Wire, Refusal> {
         let broken = |error: io::Error| Refusal::Unreachable(error.to_string());
-        let mut stream = TcpStream::connect_timeout(&address, PATIENCE).map_err(broken)?;
-        stream.set_nodelay(true).map_err(broken)?;
-        stream.set_read_timeout(Some(PATIENCE)).map_err(broken)?;
+        let mut connection = Connection::open(address, PATIENCE).map_err(broken)?;
         let options = Options { session_timeout: SESSION_TIMEOUT, resume, last_zxid, ..Options::default() };
-        stream.write_all(&connect_request(&options)).map_err(broken)?;
-        let mut length = [0; 4];
-        stream.read_exact(&mut length).map_err(broken)?;
-        let mut body = vec![0; u32::from_be_bytes(length) as usize % 4096];
-        stream.read_exact(&mut body).map_err(broken)?;
+        connection.send(&connect_request(&options)).map_err(broken)?;
+
+        let body = connection.receive().map_err(broken)?;
         let (session, _) = session_of(&body).map_err(|_| Refusal::Session)?;
-        Ok(Wire { stream, input: Vec::new(), output: Vec::new(), session })
+        Ok(Wire { connection, output: Vec::new(), session })
     }
 
     /// Opens a session as soon as the server serves; `alive` tells when to give up.
@@ -78,37 +74,22 @@ impl Wire {
 
     /// Puts a request behind those that wait to be sent.
     pub fn put(&mut self, xid: i32, op: OpCode, body: &[u8]) {
-        self.output.extend_from_slice(&(8 + body.len() as u32).to_be_bytes());
-        xid.encode(&mut self.output);
-        op.0.encode(&mut self.output);
-        self.output.extend_from_slice(body);
+        put_request(&mut self.output, xid, op.0, body);
     }
 
     /// Sends what waits.
     pub fn flush(&mut self) -> io::Result<()> {
-        self.stream.write_all(&self.output)?;
+        self.connection.send(&self.output)?;
         self.output.clear();
         Ok(())
     }
 
     /// The next frame, be it a reply or an event.
     pub fn take(&mut self) -> io::Result<Answer> {
-        loop {
-            if let Some((head, rest)) = self.input.split_first_chunk::<4>()
-                && let Some(frame) = rest.get(..u32::from_be_bytes(*head) as usize)
-            {
-                let mut reader = Reader::unlimited(frame);
-                let header = ReplyHeader::decode(&mut reader).map_err(io::Error::other)?;
-                let (body, length) = (reader.rest().to_vec(), 4 + frame.len());
-                self.input.drain(..length);
-                return Ok(Answer { header, body });
-            }
-            let mut chunk = [0; 16 * 1024];
-            match self.stream.read(&mut chunk)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                count => self.input.extend_from_slice(&chunk[..count]),
-            }
-        }
+        let frame = self.connection.receive()?;
+        let mut reader = Reader::unlimited(&frame);
+        let header = ReplyHeader::decode(&mut reader).map_err(io::Error::other)?;
+        Ok(Answer { header, body: reader.rest().to_vec() })
     }
 
     /// One request and its reply.
@@ -122,16 +103,6 @@ impl Wire {
     pub fn close(mut self) -> io::Result<()> {
         self.call(OpCode::CLOSE_SESSION, &[]).map(drop)
     }
-}
-
-/// A four-letter word and its answer.
-pub fn word(address: SocketAddr, word: &str, patience: Duration) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, patience)?;
-    stream.set_read_timeout(Some(patience))?;
-    stream.write_all(word.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
 }
 
 /// The body of a request that is a path.

@@ -6,8 +6,12 @@ mod bodies;
 mod describe;
 mod execute;
 mod generate;
+#[path = "../../lib/launcher.rs"]
+mod launcher;
 mod normalize;
 mod plan;
+#[path = "../../lib/raw_client.rs"]
+mod raw_client;
 mod rng;
 mod server;
 mod shrink;

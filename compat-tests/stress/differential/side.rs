@@ -4,12 +4,13 @@
 use crate::generate::CLIENTS;
 use crate::normalize::{Memory, NOTIFICATION, int};
 use crate::plan::{Connect, Password, Request};
+use crate::raw_client::{Connection, frame, put_request};
 use crate::server::Server;
-use oxkeeper::jute::{Encode, put_bytes};
+use oxkeeper::jute::Encode;
 use oxkeeper::proto::records::ConnectRequest;
 use oxkeeper::proto::session::{SessionId, password};
-use std::io::{ErrorKind, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::io::ErrorKind;
+use std::net::{Shutdown, SocketAddr};
 use std::time::Duration;
 
 /// How long an answer may take.
@@ -57,55 +58,29 @@ impl Item {
     }
 }
 
-/// A connection and what has arrived on it.
-pub struct Socket {
-    stream: TcpStream,
-    arrived: Vec<u8>,
-    start: usize,
-}
+/// A connection whose failures are results to compare.
+pub struct Socket(Connection);
 
 impl Socket {
     /// Connects.
     pub fn open(address: SocketAddr) -> std::io::Result<Socket> {
-        let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
-        Ok(Socket { stream, arrived: Vec::new(), start: 0 })
+        let connection = Connection::open(address, PATIENCE)?;
+        connection.stream.set_write_timeout(Some(PATIENCE))?;
+        Ok(Socket(connection))
     }
 
     /// Sends; a closed connection is noticed when reading.
     pub fn send(&mut self, bytes: &[u8]) {
-        let _ = self.stream.write_all(bytes);
+        let _ = self.0.send(bytes);
     }
 
     /// The next frame without its length.
     pub fn frame(&mut self) -> Result<Vec<u8>, Kind> {
-        loop {
-            let there = &self.arrived[self.start..];
-            if there.len() >= 4 {
-                let length = usize::try_from(int(there, 0)).map_err(|_| Kind::Garbled)?;
-                if there.len() >= 4 + length {
-                    let frame = there[4..4 + length].to_vec();
-                    self.start += 4 + length;
-                    return Ok(frame);
-                }
-            }
-            if self.start > 0 {
-                self.arrived.drain(..self.start);
-                self.start = 0;
-            }
-            let mut chunk = [0; 65536];
-            match self.stream.read(&mut chunk) {
-                Ok(0) => return Err(Kind::Closed),
-                Ok(count) => self.arrived.extend_from_slice(&chunk[..count]),
-                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                    return Err(Kind::Silent);
-                }
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(_) => return Err(Kind::Closed),
-            }
-        }
+        self.0.receive().map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => Kind::Garbled,
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => Kind::Silent,
+            _ => Kind::Closed,
+        })
     }
 }
 
@@ -150,9 +125,7 @@ impl Side {
         let mut body = record.to_bytes();
         body.extend(connect.read_only);
         body.extend_from_slice(&connect.trailing);
-        let mut frame = vec![];
-        put_bytes(&mut frame, &body);
-        frame
+        frame(&body)
     }
 
     /// The connect request that asks for the session of `client`.
@@ -217,7 +190,7 @@ impl Side {
     pub fn disconnect(&mut self, client: usize) {
         let Some(mut socket) = self.clients[client].socket.take() else { return };
 
-        let _ = socket.stream.shutdown(Shutdown::Write);
+        let _ = socket.0.stream.shutdown(Shutdown::Write);
         while socket.frame().is_ok() {}
     }
 
@@ -239,12 +212,8 @@ impl Side {
 /// The bytes of requests, pipelined.
 pub fn encode(requests: &[Request], last_zxid: i64, out: &mut Vec<u8>) {
     for request in requests {
-        let length = (8 + request.body.len()) as i32;
-        length.encode(out);
-        request.xid.encode(out);
-        request.op.encode(out);
-        let at = out.len();
-        out.extend_from_slice(&request.body);
+        put_request(out, request.xid, request.op, &request.body);
+        let at = out.len() - request.body.len();
         if let (Some(back), Some(field)) = (request.relative_zxid, out.get_mut(at..at + 8)) {
             field.copy_from_slice(&last_zxid.wrapping_sub(back).to_be_bytes());
         }
