@@ -56,8 +56,9 @@ enum Command {
     /// Without a configuration, it is a standalone server on 127.0.0.1:2181 that stores its data in ./data.
     /// It logs to standard output, and shuts down on SIGTERM, SIGINT or SIGHUP.
     ///
-    /// Exit code 1: unexpected error, 2: invalid configuration or data directory in use, 3: unusable data directory,
-    /// 4: the admin server cannot start, 128+n: stopped by signal n.
+    /// Exit code 1: unexpected error, 2: invalid configuration, or a Java server uses the data directory, 3: the data
+    /// directory is unusable or in use, 4: the admin server cannot start, 14: the election port cannot be opened,
+    /// 134: panic, 128+n: stopped by signal n.
     #[command(override_usage = "oxkeeper server [zoo.cfg] [-Dkey=value ...]\n       \
                                 oxkeeper server port dataDir [tickTime] [maxClientCnxns]")]
     Server(ServerArgs),
