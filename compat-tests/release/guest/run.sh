@@ -2,11 +2,11 @@
 # run.sh [CHECK...]: tests the Debian package under real systemd, in an emulated machine without a network.
 # A CHECK is a name from checks.sh, power_cuts, or the path of a script to run in the guest. The default is all names.
 #
-#   GUEST_OLD_PROGRAM     the program for the 1.0.0 package (default: compiled from Git)
-#   GUEST_ARM64_PROGRAM   tests this program in an arm64 guest, which has no Java server and no 1.0.0 package
+#   GUEST_OLD_PROGRAM     the program for the 1.1.0 package (default: compiled from Git)
+#   GUEST_ARM64_PROGRAM   tests this program in an arm64 guest, which has no Java server and no 1.1.0 package
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
-HERE="$COMPAT/release/guest" OLD_RELEASE=c169e5d POWER_CUTS=2
+HERE="$COMPAT/release/guest" OLD_RELEASE=487540e POWER_CUTS=2
 begin guest 5400
 [[ $(id -u) = 0 && $(uname -m) = x86_64 ]] || { skip guest "needs root on x86_64"; exit; }
 PROGRAM="${OXKEEPER:-${SERVER_CMD%% *}}"
