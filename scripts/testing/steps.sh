@@ -89,7 +89,7 @@ step_clippy() {
 step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --features internal-docs --no-deps --lib; }
 # Collecting imports every scenario, also those that only --full runs.
 step_lint() {
-    scripts/version --check && scripts/lint && scenarios --collect-only --quiet . && scenarios lib harness stress/calm
+    scripts/version --check && scripts/lint && scenarios --collect-only --quiet . && scenarios lib harness stress/calm stress/manual
 }
 # The output of the passed tests has the reasons for skips.
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast -- --show-output; }
