@@ -141,7 +141,9 @@ impl Reading {
             Self::Class => "a class name".into(),
             Self::List => "a comma-separated list".into(),
             Self::Choice(choices) | Self::ChoiceOrEmpty(choices) | Self::ChoiceOrDefault(choices) => {
-                let words: Vec<_> = choices.iter().map(|c| if c.is_empty() { "nothing" } else { c }).collect();
+                // This type of store is known only so that it can be refused with a reason.
+                let usable = choices.iter().filter(|choice| **choice != "BCFKS");
+                let words: Vec<_> = usable.map(|c| if c.is_empty() { "nothing" } else { c }).collect();
                 format!("one of: {}", words.join(", "))
             }
         }
