@@ -7,7 +7,7 @@
 //! The state is in four parts: the [`role`], the [`clients`], the [`replica`] and, in an ensemble, the [`quorum`]. A [`step`]
 //! routes each input to them. A handler gets the parts that it needs as arguments, and a [`context`] for its outputs.
 //!
-//! Each of these has a folder. A read enters the core only if a later write of its connection carries it.
+//! Each of these has a directory. A read enters the core only if a later write of its connection carries it.
 //! `step/writes.rs` leads a write through `clients/requests.rs`, then `role/propose.rs` on a leader or `role/forward` on
 //! a learner, then `step/broadcast.rs`, and last `clients/apply.rs`. A change of role passes through `step/lifecycle.rs`,
 //! `step/election.rs` and `role/dial.rs`, and then `role/sync.rs` on the leader and `role/install.rs` on the learner.
