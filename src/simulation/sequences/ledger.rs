@@ -12,8 +12,8 @@ const LAST_COPY: &str = "Every copy of a write";
 const ABSENT: &str = "A member has taken writes on its own";
 const FORGOTTEN: &str = "A forgotten choice";
 const CLOCK: &str = "A clock is set";
-const UNMARKED: &str = "A member's data has run standalone";
-const UNRECORDED: &str = "After one of these";
+const UNMARKED: &str = "A standalone server has written";
+const UNRECORDED: &str = "A quorum serves without the newest";
 
 /// What has happened to a member's directory since it last served in a quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
