@@ -74,6 +74,8 @@ struct Session {
     first_timeout_ms: i32,
     /// The timeout counts from this time if the last touch is earlier. An election or a renewal sets it.
     restarted_ms: i64,
+    /// On a leader: when a member last released the session, because its client had left or was silent.
+    released_ms: Option<i64>,
     due_ms: i64,
     /// The session's current or last connection.
     connection: Option<ConnectionKey>,
@@ -97,6 +99,11 @@ impl Session {
     /// shorter.
     fn shortened_ms(&self) -> i64 {
         (i64::from(self.first_timeout_ms) - i64::from(self.timeout_ms)).max(0)
+    }
+
+    /// Whether the session was released by this time, and has not been touched since its release.
+    fn was_abandoned_by(&self, at_ms: i64) -> bool {
+        self.released_ms.is_some_and(|released_ms| self.touch.last_ms() <= released_ms && released_ms <= at_ms)
     }
 
     fn is_silent(&self, now_ms: i64) -> bool {
@@ -196,6 +203,7 @@ impl SessionTable {
             timeout_ms,
             first_timeout_ms: timeout_ms,
             restarted_ms: i64::MIN,
+            released_ms: None,
             due_ms,
             connection: None,
             is_connected: false,
@@ -214,10 +222,27 @@ impl SessionTable {
         self.sessions.values().for_each(|session| session.touch.touch(now_ms));
     }
 
-    /// The same for the sessions whose timeout is at most `timeout_max_ms`.
-    pub(crate) fn touch_up_to(&self, timeout_max_ms: i64, now_ms: i64) {
-        let short = self.sessions.values().filter(|session| i64::from(session.timeout_ms) <= timeout_max_ms);
-        short.for_each(|session| _ = session.touch.last_ms.fetch_max(now_ms, Ordering::Relaxed));
+    /// The same for the sessions whose timeout is at most `timeout_max_ms`, and whose clients may have been connected at
+    /// `since_ms` or later.
+    pub(crate) fn touch_up_to(
+        &self,
+        timeout_max_ms: i64,
+        since_ms: i64,
+        is_claimed: impl Fn(SessionId) -> bool,
+        now_ms: i64,
+    ) {
+        for (id, session) in self.sessions.iter().filter(|(_, it)| i64::from(it.timeout_ms) <= timeout_max_ms) {
+            if !session.was_abandoned_by(since_ms) || session.is_connected || is_claimed(*id) {
+                session.touch.last_ms.fetch_max(now_ms, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// A member has stopped serving these sessions.
+    pub(crate) fn note_releases(&mut self, ids: &[SessionId], now_ms: i64) {
+        for id in ids {
+            self.sessions.entry(*id).and_modify(|session| session.released_ms = Some(now_ms));
+        }
     }
 
     /// Lets the timeout of a session count from this time, unless it was touched later.

@@ -18,7 +18,8 @@ impl Leading {
         cx: &mut Context<impl SharedTree>,
     ) {
         // A leader's own claims need no packet.
-        clients.update_claims(cx.settings, cx.now);
+        let changes = clients.update_claims(cx.settings, cx.now);
+        clients.engine.sessions.note_releases(&changes.releases, cx.now.ms());
         self.ping_quorum(clients, cx);
 
         // Learners cannot tell by themselves that nothing reaches their leader.
@@ -91,7 +92,10 @@ impl Leading {
                 Field::Dispute(_) if via.is_none() => self.dispute_received(link, &mut quorum.arbiter, cx.now),
                 Field::Silences { epoch, sessions } if via.is_none() => clients.inherit_silences(epoch, &sessions, cx),
                 Field::LeaderTimeout(ms) => self.claims.set_needed_leader_timeout(by, ms),
-                Field::Releases(released) => self.claims.release(by, &released),
+                Field::Releases(released) => {
+                    self.claims.release(by, &released);
+                    clients.engine.sessions.note_releases(&released, cx.now.ms());
+                }
                 Field::Claims(claimed) => {
                     let new = self.admission.new_sessions(link).collect();
                     let ended = self.claims.claim(by, claimed, &clients.engine.sessions, &new);

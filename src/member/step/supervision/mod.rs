@@ -92,7 +92,8 @@ impl<S: SharedTree> Step<'_, S> {
     fn watch_health(&mut self, is_blocked: bool) {
         let Some(view) = self.view() else { return };
         let facts = view.health_facts();
-        let unproven_ms = self.cx.now.silence_ms(view.current_ms());
+        let proven_ms = view.current_ms();
+        let unproven_ms = self.cx.now.silence_ms(proven_ms);
 
         let Step { role, quorum: Some(quorum), clients, cx, .. } = self else { return };
         quorum.vitals.tick(&facts, &quorum.reports, cx.now);
@@ -117,9 +118,11 @@ impl<S: SharedTree> Step<'_, S> {
                 cx.end_role("this member is more than syncLimit behind the ensemble");
             }
             // While the leader cannot renew its leases, no learner can either. Clients whose leases have run out then
-            // have no server to ping, so their sessions must not expire.
-            Role::Leading(_) if cx.status.is_in_epoch() && unproven_ms >= cx.settings.health.unit_ms => {
-                clients.engine.sessions.touch_up_to(lease::longest_closed_timeout_ms(unproven_ms), cx.now.ms());
+            // have no server to ping, so their sessions must not expire. A client that had left before has no such excuse.
+            Role::Leading(leading) if cx.status.is_in_epoch() && unproven_ms >= cx.settings.health.unit_ms => {
+                let timeout_max_ms = lease::longest_closed_timeout_ms(unproven_ms);
+                let is_claimed = |session| leading.claims.renewed_ms(session).is_some();
+                clients.engine.sessions.touch_up_to(timeout_max_ms, proven_ms, is_claimed, cx.now.ms());
             }
             Role::Connecting(..) | Role::Learning(_) => {}
             _ if facts.log_wait_ms >= sync_ms => {

@@ -218,6 +218,32 @@ fn a_leader_expires_no_session_while_it_can_renew_no_lease() {
     panic!("the leader does not catch up");
 }
 
+#[test]
+fn a_lack_of_leases_keeps_no_session_whose_client_had_left_before() {
+    let release = || vec![Field::Releases(vec![SESSION])];
+    let claim = || vec![Field::Claims(vec![SESSION])];
+    let rows = [(release(), vec![], false), (vec![], release(), true), ([release(), claim()].concat(), vec![], true)];
+
+    for (before, during, survives) in rows {
+        let mut world = World::leader();
+        world.member.settings.times.sync_ms = 60_000;
+        world.member.clients.engine.sessions.track(SESSION, TIMEOUT_MS, 0);
+        world.peer_extends(2, [claim(), before].concat());
+
+        for round in 0..40 {
+            world.advance(250);
+            world.peer_sends(2, kind::PING, z(0), &[]);
+            match round {
+                0 | 1 => world.answer_pings(2),
+                4 if !during.is_empty() => world.peer_extends(2, during.clone()),
+                _ => {}
+            }
+        }
+        let standing = world.member.clients.engine.sessions.standing(SESSION);
+        assert_eq!(standing == crate::state::engine::Standing::Alive, survives, "{during:?}");
+    }
+}
+
 fn sends_express(world: &mut World, heartbeat: ExpressHeartbeat) {
     voter_sends(world, 2, PeerState::Observing, vec![Field::Voter(Default::default()), Field::Express(heartbeat)]);
 }
