@@ -383,8 +383,14 @@ impl Config {
             }
         }
         let Some(id) = self.more.my_id else {
-            let why = "is missing; in an ensemble it holds the id of this server, the N of its line server.N";
-            let error = ConfigError::new(why).in_file(self.data_dir.join("myid"));
+            let path = self.data_dir.join("myid");
+            let why = match path.try_exists() {
+                Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                    "cannot be read: permission denied; run this as the user that owns the data directory"
+                }
+                _ => "is missing; in an ensemble it holds the id of this server, the N of its line server.N",
+            };
+            let error = ConfigError::new(why).in_file(path);
             return Err(retry_if_unmounted(error, &self.data_dir));
         };
         if self.extended_types_enabled && id > EXTENDED_TYPES_MY_ID_MAX {

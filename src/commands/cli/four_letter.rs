@@ -57,6 +57,9 @@ pub fn ask(host: &str, port: u16, word: &str, tls: Option<&Dialler>) -> std::io:
     for address in (host, port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, TIMEOUT).and_then(|stream| exchange(stream, word, tls.as_ref())) {
             Ok(response) => return Ok(response),
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+                last = std::io::Error::new(error.kind(), format!("no response within {} s", TIMEOUT.as_secs()));
+            }
             Err(error) => last = error,
         }
     }

@@ -28,6 +28,9 @@ pub fn verify(args: &Verify, out: &mut Output) -> Result<u8, Failure> {
         let remedy = "name a backup directory. To check a snapshot, restore it into a new directory";
         return Err(Failure::with_code(2, format!("{}: this is a file: {remedy}", args.backup.display())));
     }
+    if args.backup.try_exists().is_ok_and(|exists| !exists) {
+        return Err(Failure::with_code(2, format!("{}: there is no such directory", args.backup.display())));
+    }
     let manifest = Manifest::read(&args.backup).map_err(Failure::at_risk)?;
     let manifest = manifest.ok_or_else(|| {
         Failure::with_code(
