@@ -84,6 +84,17 @@ class JudgeTest(unittest.TestCase):
         self.assertFalse(is_traded(timed_out, "stall", [1], 3.2))
         self.assertFalse(is_traded(replace(timed_out, detail="closed by the server"), "pause", [1], 3.2))
 
+    def test_a_go_client_may_wait_for_a_paused_member_after_its_lease_ran_out(self) -> None:
+        def passes(library: str, wait_s: float, closes: bool = True) -> bool:
+            client = Client(1, library, "read", 6)
+            closed = Harm("closed", client.name, at_s=5.5, member=1, timeout_s=6)
+            wait = replace(closed, kind="wait", at_s=3.5, seconds=wait_s)
+            ours = Outcome([closed, wait] if closes else [wait], [Injection("pause", [3], 3, 2, 15)], elections=1)
+            return not untraded(replace(PLAN, clients=(client,), round_trip_ms=200), ours, [outcome()])
+
+        self.assertTrue(passes("go", 14))
+        self.assertFalse(passes("go", 14, closes=False) or passes("go", 11) or passes("go", 18) or passes("java", 14))
+
     def test_a_rate_keeps_only_the_lock_of_a_frozen_owner_and_for_two_timeouts(self) -> None:
         rated = replace(PLAN, site=Site(subtree_rate=100))
         lock = Harm("dead-lock", "frozen-owner-2-0", at_s=2, seconds=15, member=1, timeout_s=6)

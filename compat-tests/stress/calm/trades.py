@@ -123,6 +123,18 @@ def lease_delays(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     return any(begin <= harm.at_s and harm.at_s + harm.seconds <= end + RECONNECT_S for begin, end in periods)
 
 
+def dials_paused_member(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    """A Go client whose lease has run out may try the paused member next, and waits several timeouts for that handshake."""
+    may_dial = any(client.name == harm.subject and client.library == "go" and not client.pinned for client in plan.clients)
+    end_s = harm.at_s + harm.seconds
+    closes = [each for each in outcome.harms if (each.kind, each.subject) == ("closed", harm.subject) and harm.at_s <= each.at_s <= end_s]
+    if not may_dial or not any(lease_closes(plan, outcome, each) for each in closes):
+        return False
+
+    pauses = [each for each in outcome.injections if each.kind == "pause" and each.at_s <= harm.at_s]
+    return any(0 <= end_s - (each.at_s + each.seconds) <= RECONNECT_S for each in pauses)
+
+
 def lag_prevents_lease(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     """Whether the wait ends with a lag under which every member that the client knows gets its confirmations too late."""
     for lag in outcome.injections:
@@ -193,6 +205,7 @@ TRADES = [
     Trade("dead-lock", "a frozen client's lock stays for two timeouts while its requests wait for a rate", backlog_keeps_lock),
     Trade("closed", "a connection closes because its lease ran out", lease_closes),
     Trade("wait", "replies wait for a lease", lease_delays),
+    Trade("wait", "a Go client whose lease ran out waits for the handshake of a paused member", dials_paused_member),
     Trade("wait", "replies wait until a lag ends, because no member can give so short a lease", lag_prevents_lease),
     Trade("closed", "a connection closes because its member rejoins slowly after an early election", rejoins_slowly),
     Trade("wait", "replies wait because their member rejoins slowly after an early election", rejoins_slowly),
