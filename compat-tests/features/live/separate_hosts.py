@@ -88,7 +88,9 @@ class Hosts(Scenario):
 
         with self.network.apply(Rule(self.network.links_of([1]), drops=True)):
             await self.ask("session", "expire", hex(owner.state.id))
-            self.assertTrue(rival.events)
+            async with asyncio.timeout(2):
+                while not rival.events:
+                    await asyncio.sleep(0.01)
             self.assertLess(owner.connections[0].closed_at, rival.received_at)
 
             shown = await self.ask("session", "show", "/lock")
