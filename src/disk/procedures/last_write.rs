@@ -1,5 +1,6 @@
 //! Records the last write under each snapshot, and gives it back to the tree that is loaded from that snapshot. Without
-//! the record, every transaction under a snapshot counts as a write. That loses no data, but members may wait needlessly.
+//! the record, every transaction under a snapshot counts as a write. Members may then wait needlessly, or move the
+//! writes of a standalone run to `kept-N` although nothing competes with them.
 
 use super::Storage;
 use crate::disk::markers::{Record, SnapshotId, SnapshotNote};

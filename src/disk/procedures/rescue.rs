@@ -12,6 +12,7 @@ use crate::disk::markers::{
     self, Markers, MemberState, Phase, RESCUE_JOURNAL, RESCUE_KEPT, RESCUE_STAGING, STATE_COPY,
 };
 use crate::disk::{self, Dirs, Disk, EpochFile, Epochs, StoreError};
+use crate::state::tree::Tree;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -120,22 +121,23 @@ impl<D: Disk> Storage<D> {
         };
         staging.open(disk, true)?;
         self.discard_rescue()?;
-        let snapshot = self.in_dirs(staging.clone()).write_snapshot(tree, state.is_partial)?;
-        if state.is_partial {
-            disk::begin_copy(disk, &staging, snapshot.zxid)?;
-        }
         if let Some((epochs, markers)) = &state.member {
-            let current = epochs.current.max(snapshot.zxid.epoch().into());
+            let current = epochs.current.max(tree.read(Tree::last_transaction).epoch().into());
             let accepted = epochs.accepted.max(current);
             disk::write_epoch(disk, &staging, EpochFile::Accepted, accepted)?;
             disk::write_epoch(disk, &staging, EpochFile::Current, current)?;
             if let Some(state) = markers.state.clone() {
                 markers::write_member_state(disk, &staging, &MemberState { accepted: accepted..=accepted, ..state })?;
                 markers::write_committed(disk, &staging, &markers.committed)?;
-                // The next start writes the second copy, which belongs into the log directory.
-                remove_durably(disk, &dir, STATE_COPY)?;
             }
         }
+        // The state record must exist first, so that the snapshot notes its last write there.
+        let snapshot = self.in_dirs(staging.clone()).write_snapshot(tree, state.is_partial)?;
+        if state.is_partial {
+            disk::begin_copy(disk, &staging, snapshot.zxid)?;
+        }
+        // The next start writes the record's second copy, which belongs into the log directory.
+        remove_durably(disk, &dir, STATE_COPY)?;
         for (name, content) in STATE_FILES.iter().zip(&state.membership) {
             content.iter().try_for_each(|content| write(name, content))?;
         }
@@ -303,6 +305,17 @@ mod tests {
         let epochs = Epochs { accepted: 4, current: 3 };
         let state = RescueState { my_id: Some(7), member: Some((epochs, markers)), ..Default::default() };
         Ok(storage.stage_rescue(&member(0, &[OWN]).1, &state, 0)?.1)
+    }
+
+    /// A write that never happened would displace those of another member's standalone run.
+    #[test]
+    fn a_saved_session_does_not_count_as_a_write() {
+        let storage = replaced_directory(0);
+        storage.install_rescue(&stage(&storage).unwrap()).unwrap();
+        storage.open(|_| Ok(())).unwrap();
+
+        let tree = storage.load().unwrap().tree;
+        assert_eq!((tree.zxid(), tree.last_write().zxid), (OWN, Zxid::ZERO));
     }
 
     #[test]
