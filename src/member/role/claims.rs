@@ -133,6 +133,9 @@ impl Rounds {
             window.answered(mark, now_ms);
             sent_ms = Some(mark.sent_ms);
         }
+        if let Some((_, oldest)) = self.unconfirmed.front() {
+            window.unanswered(*oldest, now_ms);
+        }
 
         self.answered_ms = sent_ms?;
         self.confirm(self.answered_ms);

@@ -24,6 +24,13 @@ pub(in crate::member) struct Mark {
     follows_writes: bool,
 }
 
+impl Mark {
+    /// Only a nearly empty link can show that the route has become longer.
+    fn measures_route(&self) -> bool {
+        self.in_flight_bytes <= 2 * BYTES_MIN
+    }
+}
+
 pub(in crate::member) struct Window {
     times: HealthTimes,
     limit_bytes: i64,
@@ -105,17 +112,32 @@ impl Window {
         self.delivered_bytes = mark.admitted_bytes;
         self.woke_ms.take_if(|woke_ms| mark.sent_ms >= *woke_ms);
 
-        // Only a nearly empty link can show that the route has become longer.
         let round_trip_ms = (now_ms - mark.sent_ms).max(1);
-        if round_trip_ms < self.base_ms || mark.in_flight_bytes <= 2 * BYTES_MIN {
+        if round_trip_ms < self.base_ms || mark.measures_route() {
             self.base_ms = round_trip_ms;
         }
+        self.resize(mark, round_trip_ms);
+    }
 
+    /// No quorum has answered the round of this mark yet. A late answer will shrink the window, so that happens now.
+    /// Otherwise a link that has just become narrow would be refilled until then, and COMMITs would queue as long again.
+    pub fn unanswered(&mut self, mark: Mark, now_ms: i64) {
+        let waited_ms = now_ms - mark.sent_ms;
+        if waited_ms > self.target_ms() && !mark.measures_route() {
+            self.resize(mark, waited_ms);
+        }
+    }
+
+    fn target_ms(&self) -> i64 {
+        self.base_ms.saturating_add(self.times.unit_ms / 5)
+    }
+
+    fn resize(&mut self, mark: Mark, round_trip_ms: i64) {
         if !mark.follows_writes {
             return;
         }
 
-        let target_ms = self.base_ms + self.times.unit_ms / 5;
+        let target_ms = self.target_ms();
         let fitting_bytes = mark.in_flight_bytes.saturating_mul(target_ms) / round_trip_ms;
         let limit_bytes = match round_trip_ms > target_ms {
             true => self.limit_bytes.min(fitting_bytes),
@@ -142,6 +164,9 @@ mod tests {
         for now_ms in 0..40_000 {
             while let Some((_, mark)) = rounds.pop_front_if(|(at_ms, _)| *at_ms <= now_ms) {
                 window.answered(mark, now_ms);
+            }
+            if let Some((_, mark)) = rounds.front() {
+                window.unanswered(*mark, now_ms);
             }
             let mut is_heartbeat = now_ms % TIMES.heartbeat_ms == 0;
             loop {
@@ -172,6 +197,21 @@ mod tests {
         {
             let (percent, queue_ms) = flood(bytes_per_ms, round_trip_ms, write_bytes);
             assert!(percent >= 95 && queue_ms < 500, "{link:?}: {percent} % used, {queue_ms} ms queued");
+        }
+    }
+
+    #[test]
+    fn an_unanswered_round_closes_the_window_only_if_it_is_late_behind_a_burst() {
+        for (bytes, waited_ms, is_open) in [(40_000, 300, false), (40_000, 200, true), (6_000, 400, true)] {
+            let mut window = Window::new(TIMES);
+            window.add(100_000);
+            let fast = window.mark(0);
+            window.answered(fast, 1);
+
+            window.add(bytes);
+            let slow = window.mark(1);
+            window.unanswered(slow, 1 + waited_ms);
+            assert_eq!(window.is_open(1 + waited_ms), is_open, "{bytes} bytes, {waited_ms} ms");
         }
     }
 
