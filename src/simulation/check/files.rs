@@ -113,6 +113,11 @@ impl Files {
         self.durable < zxid && !self.is_harmed && !self.is_damaged && !self.has_old_damage
     }
 
+    /// A live copy may have any of the transactions that the member logged while it was copied.
+    pub fn may_continue_as(&mut self, later: &Files) {
+        self.transactions.clone_from(&later.transactions);
+    }
+
     /// `recover` writes the snapshot of an interrupted sync again, under the last zxid of which it holds parts.
     pub(super) fn rewritten_at(&mut self, last: Zxid) {
         if let Some((zxid, _)) = self.installing.as_mut().filter(|(zxid, end)| *zxid < last && end.fuzzy_until == last)

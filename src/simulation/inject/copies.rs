@@ -105,6 +105,7 @@ impl LiveCopy {
                 self.image.disk.overwrite(&path, content);
             }
         }
+        self.image.files.may_continue_as(world.checker.files(n));
         (role_of(world, n) == Some(role)).then_some(self)
     }
 
