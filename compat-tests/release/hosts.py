@@ -281,6 +281,17 @@ def backups_leave_space(host):
     assert len(list(host.home.glob("series/backup-*"))) == 1
 
 
+def unreadable_myid(host):
+    host.write()
+    ports = iter(host.spare_ports)
+    host.configure("initLimit=10", "syncLimit=5", *(f"server.{n}=127.0.0.1:{next(ports)}:{next(ports)}" for n in (1, 2)))
+    host.run("server", host.config, code=2, says="myid: is missing")
+
+    (host.home / "data/myid").write_text("1")
+    (host.home / "data").chmod(0o700)
+    host.run("server", host.config, user=OTHER, code=1, says="myid: cannot be read: permission denied")
+
+
 def tools_find_the_logs(host):
     while len(list(host.home.glob("data/version-2/snapshot.*"))) < 6:
         host.write()
@@ -325,7 +336,7 @@ def watchdog(host):
 
 CHECKS = [java_of_another_user, invisible_writer, hidden_processes, ports_in_use, check_knows_whose_port_it_is, ports_are_held,
           refused_start_purges_nothing, late_credentials, late_dynamic_configuration, root_leaves_no_files, root_prepares_the_service,
-          backups_of_another_user, backups_leave_space, tools_find_the_logs, journal_priorities, watchdog]
+          backups_of_another_user, backups_leave_space, unreadable_myid, tools_find_the_logs, journal_priorities, watchdog]
 
 
 def main():

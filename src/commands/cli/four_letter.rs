@@ -103,6 +103,13 @@ mod tests {
     }
 
     #[test]
+    fn a_frozen_server_is_reported_with_the_timeout() {
+        let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let error = ask("127.0.0.1", frozen.local_addr().unwrap().port(), "srvr", None).unwrap_err();
+        assert_eq!(error.to_string(), "no response within 5 s");
+    }
+
+    #[test]
     fn a_tls_alert_is_not_a_response() {
         let error = ask_mock("127.0.0.1", &[21, 3, 3, 0, 2, 2, 50]).unwrap_err();
         assert!(error.to_string().contains("requires TLS"), "{error}");

@@ -55,6 +55,12 @@ fn restore(root: &Path, to: &str, more: &[&str]) -> Result<(String, String), Str
 }
 
 #[test]
+fn a_missing_backup_is_not_called_unfinished() {
+    let (code, printed) = verify(tempfile::tempdir().unwrap().path());
+    assert!(code == 2 && printed.contains("there is no such directory"), "{code}: {printed}");
+}
+
+#[test]
 fn a_backup_of_loadable_data_has_the_digest_of_the_java_server() {
     let (mut taken, mut refused) = (0, 0);
     for case in cases() {
