@@ -23,7 +23,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 fn text(folder: &Path, more: &str) -> String {
     format!(
@@ -62,7 +62,7 @@ async fn until_taken(refusal: ErrorCode, mut attempt: impl AsyncFnMut() -> Resul
     let begin = Instant::now();
     while let Some(error) = code(attempt().await) {
         assert_eq!(error, refusal);
-        assert!(begin.elapsed() < PATIENCE, "the server does not recover");
+        assert!(begin.elapsed() < WAIT_MAX, "the server does not recover");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -78,7 +78,7 @@ fn a_disk_budget_refuses_writes_and_a_purge_makes_room_again() {
         let begin = Instant::now();
         let refused = loop {
             match code(client.set_data("/a", &data, -1).await) {
-                None => assert!(begin.elapsed() < PATIENCE, "the budget is never used up"),
+                None => assert!(begin.elapsed() < WAIT_MAX, "the budget is never used up"),
                 Some(error) => break error,
             }
         };
@@ -223,7 +223,7 @@ fn connect_with_small_buffers(address: SocketAddr) -> Connection {
     socket.set_send_buffer_size(4 << 10).unwrap();
     socket.connect(&address.into()).unwrap();
     socket.set_write_timeout(Some(Duration::from_secs(10))).unwrap();
-    let mut connection = Connection::over(socket.into(), PATIENCE).unwrap();
+    let mut connection = Connection::over(socket.into(), WAIT_MAX).unwrap();
 
     let password = [0; 16];
     let connect = ConnectRequest {

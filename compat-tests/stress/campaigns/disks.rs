@@ -14,9 +14,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// A server that cannot write ends, and one that was given space serves again, within this.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How long another mount namespace may keep an unmounted file system alive.
-const RELEASE_PATIENCE: Duration = Duration::from_secs(300);
+const RELEASE_WAIT_MAX: Duration = Duration::from_secs(300);
 /// What the log says of a full disk.
 const FULL: &str = "the server starts again by itself";
 
@@ -58,7 +58,7 @@ impl Image {
         // gone, `mount` attaches to the file system that was shut down, and the next server fails with EIO.
         let (file, started) = (self.file.to_string_lossy(), Instant::now());
         while !output_of("losetup", &["--associated", &file])?.is_empty() {
-            if started.elapsed() > RELEASE_PATIENCE {
+            if started.elapsed() > RELEASE_WAIT_MAX {
                 return Err(format!("{file} is still mounted in another mount namespace"));
             }
             std::thread::sleep(Duration::from_millis(50));
@@ -133,7 +133,7 @@ pub fn powercut(args: &Args, seed: u64) -> Result<String, String> {
     // And one that runs on without its disk ends by itself.
     let ended = campaign.load(process, Duration::from_millis(300), |mut process| {
         image.cut()?;
-        Ok::<_, String>(process.wait(PATIENCE).ok())
+        Ok::<_, String>(process.wait(WAIT_MAX).ok())
     })??;
     match ended {
         Some(status) if !status.success() => Ok(format!("rounds={} {summary}", args.rounds)),
@@ -174,7 +174,7 @@ fn full_log(args: &Args, seed: u64) -> Result<String, String> {
             let started = Instant::now();
             while times_said(&place, FULL) == before {
                 process.check_alive()?;
-                if started.elapsed() > PATIENCE {
+                if started.elapsed() > WAIT_MAX {
                     return Err("the server does not report the full disk".to_owned());
                 }
                 std::thread::sleep(Duration::from_millis(20));
@@ -250,7 +250,7 @@ fn failing_sync(args: &Args, seed: u64) -> Result<String, String> {
         let inject = format!("-e trace={calls} -e inject={calls}:error=EIO:when={when}+");
         process = campaign.place.start(&format!("strace -f -qq -o /dev/null {inject} {}", args.server))?;
         let death = |mut process: Process| {
-            let ended = process.wait(PATIENCE).ok();
+            let ended = process.wait(WAIT_MAX).ok();
             if ended.is_none() {
                 process.kill_children();
             }

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// A living server answers within this, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Session timeout asked for: a session outlives a restart of either server.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -42,7 +42,7 @@ impl Wire {
     /// Opens a session, or resumes one.
     pub fn open(address: SocketAddr, resume: Option<Session>, last_zxid: i64) -> Result<Wire, Refusal> {
         let broken = |error: io::Error| Refusal::Unreachable(error.to_string());
-        let mut connection = Connection::open(address, PATIENCE).map_err(broken)?;
+        let mut connection = Connection::open(address, WAIT_MAX).map_err(broken)?;
         let options = Options { session_timeout: SESSION_TIMEOUT, resume, last_zxid, ..Options::default() };
         connection.send(&connect_request(&options)).map_err(broken)?;
 
@@ -63,7 +63,7 @@ impl Wire {
             match Self::open(address, resume, last_zxid) {
                 Ok(wire) => return Ok(wire),
                 Err(Refusal::Session) => return Err("the server refused the session".into()),
-                Err(Refusal::Unreachable(why)) if started.elapsed() > PATIENCE => return Err(why),
+                Err(Refusal::Unreachable(why)) if started.elapsed() > WAIT_MAX => return Err(why),
                 Err(Refusal::Unreachable(_)) => {
                     alive()?;
                     std::thread::sleep(Duration::from_millis(5));

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 /// How long an expiry may take beyond the session timeout.
-const EXPIRY_PATIENCE: Duration = Duration::from_secs(10);
+const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(10);
 /// What clients say that want to be connected and nothing else.
 const USUAL: Connect = Connect {
     protocol_version: 0,
@@ -292,7 +292,7 @@ impl Pair {
         }
         self.judge("a session that is going to expire", requests, heard)?;
         let before = self.last_zxid();
-        let deadline = Instant::now() + EXPIRY_PATIENCE;
+        let deadline = Instant::now() + EXPIRY_WAIT_MAX;
         for side in &mut self.sides {
             loop {
                 let zxid = words::zxid(&side.server.word(b"srvr").unwrap_or_default());
@@ -301,7 +301,7 @@ impl Pair {
                 }
                 if Instant::now() > deadline {
                     let report = format!(
-                        "{}: the session with timeout 400 ms is not expired after {EXPIRY_PATIENCE:?}: zxid 0x{before:x} before, {zxid:x?} now",
+                        "{}: the session with timeout 400 ms is not expired after {EXPIRY_WAIT_MAX:?}: zxid 0x{before:x} before, {zxid:x?} now",
                         side.name
                     );
                     return Err(Difference { signature: "expiry".into(), report });

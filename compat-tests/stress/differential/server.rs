@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Longest time a server may take to serve, or to end.
-const PATIENCE: Duration = Duration::from_secs(40);
+const WAIT_MAX: Duration = Duration::from_secs(40);
 const WORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Logging of a Java server: errors, without those that tell of odd requests.
@@ -90,7 +90,7 @@ impl Server {
 
         // If this program is killed, the script `run` finds the server by this file.
         fs::write(self.home.join("pid"), format!("{}\n", process.id())).map_err(|error| format!("pid: {error}"))?;
-        let serving = process.await_serving(PATIENCE, || self.word(b"srvr"));
+        let serving = process.await_serving(WAIT_MAX, || self.word(b"srvr"));
         self.process = Some(process);
         serving
     }
@@ -98,7 +98,7 @@ impl Server {
     /// Ends the process with SIGTERM.
     pub fn stop(&mut self) -> Result<(), String> {
         let Some(mut process) = self.process.take() else { return Ok(()) };
-        process.stop(PATIENCE)?;
+        process.stop(WAIT_MAX)?;
         fs::remove_file(self.home.join("pid")).map_err(|error| format!("pid: {error}"))
     }
 

@@ -14,7 +14,7 @@ use std::net::{Shutdown, SocketAddr};
 use std::time::Duration;
 
 /// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(15);
+const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// What a client hears. Equal items are equal bytes after masking.
 #[derive(Debug, Clone)]
@@ -64,8 +64,8 @@ pub struct Socket(Connection);
 impl Socket {
     /// Connects.
     pub fn open(address: SocketAddr) -> std::io::Result<Socket> {
-        let connection = Connection::open(address, PATIENCE)?;
-        connection.stream.set_write_timeout(Some(PATIENCE))?;
+        let connection = Connection::open(address, WAIT_MAX)?;
+        connection.stream.set_write_timeout(Some(WAIT_MAX))?;
         Ok(Socket(connection))
     }
 
