@@ -228,7 +228,7 @@ impl<D: Disk> SnapshotJob<D> {
         Ok(Attempt { writer, walk, zxid, nodes: 0, started_us, end: None })
     }
 
-    /// A directory that is being staged gets no state record this way.
+    /// A directory that is being staged gets the note only if it already has a state record.
     fn record_last_write(&self, attempt: &Attempt<D>, (last, digest): (Zxid, i64), tree: &impl ReadTree) {
         if self.waits_for_log || self.storage.markers().state.is_some() {
             let digest = (self.storage.config.digest_enabled && !self.is_partial).then_some(digest);
