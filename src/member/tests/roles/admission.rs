@@ -27,6 +27,21 @@ fn a_bystanders_write_does_not_wait_for_a_whole_flood() {
 }
 
 #[test]
+fn a_link_that_has_become_narrow_is_not_refilled() {
+    for (heartbeats, last_proposed) in [(0, 5), (3, 4)] {
+        let (mut world, writer) = flooded_leader();
+        world.answer_pings(2);
+        world.advance(200);
+        world.answer_pings(2);
+
+        world.set(writer, 4, "/", &[0; 70_000]);
+        (0..heartbeats).for_each(|_| world.advance(200));
+        world.set(writer, 5, "/", &[0; 70_000]);
+        assert_eq!(proposed(&world).last(), Some(&last_proposed));
+    }
+}
+
+#[test]
 fn the_writers_of_a_follower_wait_no_longer_than_those_of_the_leader() {
     // The small writes of the leader's clients have credit to overtake, but only for a sixteenth of all bytes.
     for (bytes, overtaking) in [(10_000, 0), (1_000, 1)] {
