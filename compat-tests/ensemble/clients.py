@@ -9,11 +9,14 @@ import signal
 import subprocess
 import threading
 import time
+from contextlib import ExitStack
+from pathlib import Path
 
 from harness import programs
 from harness.ensemble import JAVA3, OX3, Ensemble
 from harness.load import check_everything
 from harness.scenarios import scenarios
+from systems.flow import Flow, flow_command
 
 from .clients_hbase import hbase_kerberos
 from .kafka_security import secure_for_kafka
@@ -111,35 +114,28 @@ def system(name, kinds, act, again=False):
 def flow(kinds, secure=False):
     """Kafka's brokers live through six replacements; messages go in and come out all the while, and no session of theirs expires."""
     ensemble = Ensemble(kinds)
-    kafka = None
+    stack = ExitStack()
     try:
         more = secure_for_kafka(ensemble) if secure else {}
         ensemble.start()
         ensemble.leader()
-        end, log = f"{ensemble.folder}/end", f"{ensemble.folder}/kafka"
-        with open(log, "w") as file:
-            kafka = subprocess.Popen([f"{COMPAT}/systems/kafka/flow.sh", end], stdout=file, stderr=file,
-                                     env={**os.environ, "ZK_CONNECT": addresses(ensemble), **more})
-        while not os.path.exists(f"{end}.flows"):
-            assert kafka.poll() is None, open(log).read()[-3000:]
-            time.sleep(0.2)
+        kafka = Flow(stack, Path(ensemble.folder, "kafka"), flow_command("kafka"), **{"ZK_CONNECT": addresses(ensemble), **more})
+        kafka.wait_until_ready()
         began = time.time()
         for kind in ("ox", kinds[1]):
             replace_all(ensemble, kind, pause=4)
             time.sleep(4)
         took = time.time() - began
-        open(end, "w").close()
-        code, text = kafka.wait(120), open(log).read()
-        assert code == 0 and "PASS kafka/flow" in text, f"code {code}: {text[-3000:]}"
+        kafka.result()
+        text = kafka.log.read_text()
+        assert "PASS kafka/flow" in text, text[-3000:]
         # Kafka's ACLs keep an anonymous client from reading the whole tree.
         if not secure:
             check_everything(ensemble, [])
         said = next(line for line in text.splitlines() if "consumed in order" in line)
         return f"six replacements in {took:.0f} s: {said.partition('ok: ')[2]}; no session has expired"
     finally:
-        if kafka and kafka.poll() is None:
-            kafka.terminate()
-            kafka.wait()
+        stack.close()
         ensemble.end()
 
 

@@ -1,20 +1,19 @@
 """A scenario of clients.py: HBase with Kerberos, through a rolling migration from Java and a frozen leader.
 The members authenticate each other with Kerberos too. systems/hbase/HBaseFlow.java has the checks of HBase."""
 
-import os
 import signal
 import socket
-import subprocess
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 from harness.client import Client, ZkError, mode, word
 from harness.faults import freeze
 from harness.server import wait_for
+from systems.flow import Flow, flow_command
 
 from .tickets import REALM, SECTION, Kerberized
 
-FLOW = Path(__file__).resolve().parent.parent / "systems/hbase/flow.sh"
 NO_AUTH = -102
 SESSION_TIMEOUT_S = 40
 FREEZE_S = SESSION_TIMEOUT_S + 10
@@ -50,27 +49,15 @@ def enrol(ensemble: Kerberized) -> dict[str, str]:
     }
 
 
-class HBase:
-    def __init__(self, ensemble: Kerberized, variables: dict[str, str]) -> None:
-        self.end = Path(ensemble.folder, "hbase")
-        self.log = self.end.with_suffix(".log")
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen([FLOW, self.end], stdout=log, stderr=log, env={**os.environ, **variables})
-
+class HBase(Flow):
     def check(self, stage: str) -> list[str]:
         """Returns the session ids of the region servers. The time limit of flow.sh bounds the wait."""
         request = self.end.with_suffix(".check")
         request.touch()
         while request.exists():
-            assert self.process.poll() is None, f"{stage}: {self.log.read_text()[-3000:]}"
+            self.check_running(stage)
             time.sleep(0.2)
         return self.end.with_suffix(".sessions").read_text().split()
-
-    def finish(self) -> str:
-        self.end.touch()
-        code, text = self.process.wait(180), self.log.read_text()
-        assert code == 0, f"flow.sh exited with {code}: {text[-3000:]}"
-        return text.rpartition("ok: ")[2].splitlines()[0]
 
 
 def restart_as_oxkeeper(ensemble: Kerberized, member: int) -> None:
@@ -110,11 +97,11 @@ def check_anonymous_is_refused(port: int) -> None:
 
 def hbase_kerberos(kinds: dict[int, str]) -> str:
     ensemble = Kerberized(kinds, "127.0.0.1", SETTINGS)
-    hbase = None
+    stack = ExitStack()
     try:
         variables = enrol(ensemble)
         ensemble.start_led_by_3(timeout_s=120)
-        hbase = HBase(ensemble, variables)
+        hbase = HBase(stack, Path(ensemble.folder, "hbase"), flow_command("hbase"), **variables)
         sessions = hbase.check("on Java")
         for member in kinds:
             restart_as_oxkeeper(ensemble, member)
@@ -133,9 +120,7 @@ def hbase_kerberos(kinds: dict[int, str]) -> str:
         for member in kinds:
             check_anonymous_is_refused(ensemble.client(member))
         ensemble.check_digests()
-        return f"three members migrated, a region server's member frozen as leader for over {FREEZE_S} s: {hbase.finish()}"
+        return f"three members migrated, a region server's member frozen as leader for over {FREEZE_S} s: {hbase.result()}"
     finally:
-        if hbase:
-            hbase.process.terminate()
-            hbase.process.wait()
+        stack.close()
         ensemble.end()

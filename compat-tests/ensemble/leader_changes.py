@@ -8,6 +8,7 @@ import signal
 import subprocess
 import time
 from collections import Counter
+from contextlib import ExitStack
 from pathlib import Path
 
 from harness import programs
@@ -16,11 +17,11 @@ from harness.client import mode, word
 from harness.ensemble import Ensemble
 from harness.faults import freeze
 from harness.server import wait_for
+from systems.flow import Flow, flow_command
 
 SURVIVOR = 1
 SESSION_TIMEOUT_MS = 60000
 CHANGES = int(os.environ.get("LEADER_CHANGES", "6"))
-SYSTEMS = Path(__file__).resolve().parent.parent / "systems"
 
 
 def change_leader(ensemble: Ensemble, admin: dict[int, tuple[str, int]], causes: Counter[str]) -> None:
@@ -89,31 +90,20 @@ def connections(ensemble: Ensemble) -> set[tuple[str, str]]:
 def systems_leader_changes(kinds: dict[int, str], systems: tuple[str, ...] = ("kafka", "flink")) -> str:
     """Kafka moves messages and a Flink job takes checkpoints, both with their default session timeouts."""
     ensemble, admin = with_admin_servers(kinds, SESSION_TIMEOUT_MS)
-    flows: dict[Path, subprocess.Popen[bytes]] = {}
+    stack = ExitStack()
     try:
         ensemble.start_led_by_3()
-        environment = {**os.environ, "ZK_CONNECT": f"127.0.0.1:{ensemble.client(SURVIVOR)}", "SESSION_MS": "18000"}
+        environment = {"ZK_CONNECT": f"127.0.0.1:{ensemble.client(SURVIVOR)}", "SESSION_MS": "18000"}
+        flows = {}
         for name in systems:
-            end = Path(ensemble.folder, name)
-            with end.with_suffix(".log").open("w") as log:
-                flows[end] = subprocess.Popen([SYSTEMS / name / "flow.sh", end], stdout=log, stderr=log, env=environment)
-            while not end.with_suffix(".flows").exists():
-                assert flows[end].poll() is None, end.with_suffix(".log").read_text()[-3000:]
-                time.sleep(0.2)
+            flows[name] = Flow(stack, Path(ensemble.folder, name), flow_command(name), **environment)
+            flows[name].wait_until_ready()
         before = connections(ensemble)
         assert len(before) > len(systems), f"two brokers and every other system must be connected: {before}"
         causes = change_leaders(ensemble, admin)
         assert before <= connections(ensemble), f"these connections were closed: {before - connections(ensemble)}"
-        results = []
-        for end, flow in flows.items():
-            end.touch()
-            code, text = flow.wait(120), end.with_suffix(".log").read_text()
-            assert code == 0, f"{end.name} exited with {code}: {text[-3000:]}"
-            results.append(f"{end.name}: {text.rpartition('ok: ')[2].splitlines()[0]}")
+        results = [f"{name}: {flow.result()}" for name, flow in flows.items()]
         return f"{causes}: all {len(before)} connections kept; {'; '.join(results)}"
     finally:
-        for end, flow in flows.items():
-            end.touch()
-            flow.terminate()
-            flow.wait()
+        stack.close()
         ensemble.end()

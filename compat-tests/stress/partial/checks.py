@@ -13,7 +13,7 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 
@@ -25,6 +25,7 @@ from harness.ensemble import OX3, Kinds
 from harness.load import check_everything
 from harness.scenarios import scenarios
 from harness.server import wait_for
+from systems.flow import Flow
 
 from .cluster import RECOVERY_S, Cluster
 from .failures import FAILURES, Failure, frozen
@@ -63,26 +64,23 @@ def curator(failure: Failure, kinds: Kinds) -> str:
 
 def kafka(kinds: Kinds) -> str:
     """The same brokers go through all failures. Each failure hits a member to which a broker is connected."""
-    with Cluster(kinds, slow_disks=True, extra=ADMIN) as cluster:
-        end, log = Path(cluster.folder, "end"), Path(cluster.folder, "kafka")
-        environment = {**os.environ, "ZK_CONNECT": cluster.connect_string(), "SESSION_MS": str(KAFKA_SESSION_MS)}
-        with log.open("w") as file:
-            flow = subprocess.Popen([*programs.installed("kafka"), end], stdout=file, stderr=file, env=environment)
-        wait_for(lambda: end.with_suffix(".flows").exists() or flow.poll() is not None, 300)
+    with Cluster(kinds, slow_disks=True, extra=ADMIN) as cluster, ExitStack() as stack:
+        environment = {"ZK_CONNECT": cluster.connect_string(), "SESSION_MS": str(KAFKA_SESSION_MS)}
+        flow = Flow(stack, Path(cluster.folder, "kafka"), [*programs.installed("kafka")], **environment)
+        flow.wait_until_ready()
 
         def with_broker() -> list[int]:
             return [n for n in kinds if f"to={KAFKA_SESSION_MS}," in word(cluster.client(n), "cons")]
 
         for failure in FAILURES.values():
-            assert flow.poll() is None, log.read_text()[-3000:]
+            flow.check_running("during a failure")
             wait_for(with_broker)
             sick = with_broker()[0]
             make_leader(cluster, [sick] if failure.on_leader else cluster.others(sick))
             endure(cluster, failure, sick)
-        end.touch()
-        assert flow.wait(RECOVERY_S) == 0, log.read_text()[-3000:]
+        result = flow.result()
         check_everything(cluster, [])
-        return "no session expired; " + log.read_text().rpartition("ok: ")[2].splitlines()[0]
+        return f"no session expired; {result}"
 
 
 def make_leader(cluster: Cluster, candidates: list[int]) -> int:
