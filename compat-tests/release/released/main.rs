@@ -10,13 +10,13 @@ use oxkeeper::client::Client;
 use oxkeeper::engine::Replay;
 use oxkeeper::store::{Dirs, RealDisk, RecoverOptions, examine};
 use oxkeeper::tree::{OwnerRules, Tree};
-use program::{Server, free_port, run};
+use program::{Server, command, free_port, output_of, run};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const RELEASES: [&str; 6] = ["cda12de", "23a6941", "c169e5d", "1.1.0", "487540e", "1.2.0"];
+const RELEASES: [&str; 7] = ["cda12de", "23a6941", "c169e5d", "1.1.0", "487540e", "1.2.0", "6d852738"];
 const SUPER_USER: &str = "super:secret";
 const CONFIG: &str = "extendedTypesEnabled=true\nmaxSessionTimeout=600000\n\
                       DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
@@ -118,6 +118,22 @@ fn a_members_data_directory_opens_whole() {
         let ensemble = format!("standaloneEnabled=false\nserver.1=127.0.0.1:{}:{}\n", free_port(), free_port());
         serve_and_compare(home.path(), &ensemble, &format!("{name}.json"));
     }
+}
+
+#[test]
+fn a_members_archive_stays_readable() {
+    let home = tempfile::tempdir().unwrap();
+    let data = home.path().join("data");
+    copy(&released("6d852738/archived"), &data);
+
+    let server = Server::start(home.path(), CONFIG);
+    server.client(async |_| ());
+    assert_eq!(exported_nodes(&server, home.path()), recorded("6d852738/archived.json")["nodes"]);
+
+    // Only the log in the archive has the first of these transactions.
+    let history = output_of(command().arg("history").arg("/").arg(&data), "");
+    let listed = String::from_utf8_lossy(&history.stdout);
+    assert!(listed.contains("create /before") && listed.contains("create /after"), "{history:?}");
 }
 
 #[test]
