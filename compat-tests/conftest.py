@@ -1,48 +1,32 @@
-"""Gives the scenarios their environment, and prints their verdicts as the shell scenarios do, for scripts/test."""
+"""Lets pytest find every test below this directory, and gives the tests their environment. The parts are in `discovery`."""
 
 import os
+import re
 import shlex
 import tempfile
-from collections import Counter
+from collections.abc import Generator
+from pathlib import Path
 
 import pytest
+from discovery import catalog, scripts
+from discovery.verdicts import Verdicts
 from harness import programs
 
-# Programs with their own command line.
-collect_ignore_glob = ["ensemble/kazoo_*.py", "ensemble/reconfig", "ensemble/sequences.py", "stress/faults"]
+# Another test runs each of these, in an environment of its own.
+collect_ignore = [
+    "features/live/separate_hosts.py",
+    "release/docs/self_test.py",
+    "release/package/run.sh",
+    "stress/faults/run.sh",
+    "tools/oxcli/beyond.py",
+    "tools/test-server/checks.py",
+]
 
-REASON_CHARACTERS_MAX = 200
+DEFINES_A_TEST = re.compile(r"^\s*(async )?def test|^test = ", re.MULTILINE)
 
 
-class Verdicts:
-    def __init__(self, terminal: pytest.TerminalReporter) -> None:
-        self.terminal = terminal
-        self.outcomes: dict[str, str] = {}
-
-    def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:
-        """Leaves out the progress dots."""
-        return (report.outcome, "", report.outcome.upper()) if report.when == "call" or not report.passed else None
-
-    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if report.passed and report.when != "call":
-            return
-        if self.outcomes.get(report.nodeid) != "failed":
-            self.outcomes[report.nodeid] = report.outcome
-
-        if isinstance(report.longrepr, tuple):
-            detail = report.longrepr[2].removeprefix("Skipped: ")
-        elif crash := getattr(report.longrepr, "reprcrash", None):
-            # pytest prints the traceback only at the end, which a stopped run does not reach.
-            detail = f"({report.duration:.0f} s) " + crash.message.partition("\n")[0][:REASON_CHARACTERS_MAX]
-        else:
-            detail = f"({report.duration:.0f} s) {dict(report.user_properties).get('summary') or ''}"
-        verdict = {"passed": "PASS", "failed": "FAIL", "skipped": "SKIP"}[report.outcome]
-        self.terminal.write_line(f"{verdict} {report.nodeid} {detail}".rstrip())
-        self.terminal.flush()
-
-    def pytest_unconfigure(self) -> None:
-        if counts := Counter(self.outcomes.values()):
-            self.terminal.write_line(f"{counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped")
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--catalog", type=Path, metavar="FILE", help="write the collected tests to this file, as JSON for scripts/test")
 
 
 @pytest.hookimpl(trylast=True)
@@ -52,8 +36,7 @@ def pytest_configure(config: pytest.Config) -> None:
         return
 
     os.environ["PYTHONPATH"] = str(programs.COMPAT)
-    if not os.environ.get("SERVER_CMD"):
-        os.environ["SERVER_CMD"] = shlex.join(programs.oxkeeper(programs.ROOT / "target/debug/oxkeeper").command)
+    os.environ["SERVER_CMD"] = shlex.join(programs.under_test().command)
 
     descriptor, ports = tempfile.mkstemp(prefix="oxkeeper-ports.")
     os.close(descriptor)
@@ -62,3 +45,39 @@ def pytest_configure(config: pytest.Config) -> None:
 
     if terminal := config.pluginmanager.get_plugin("terminalreporter"):
         config.pluginmanager.register(Verdicts(terminal))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makemodule(module_path: Path, parent: pytest.Collector) -> Generator[None, pytest.Module, pytest.File]:
+    """A file without a test is not imported, because it may be a program."""
+    module = yield
+    if DEFINES_A_TEST.search(module_path.read_text(errors="replace")):
+        return module
+    return scripts.Script.from_parent(parent, path=module_path)
+
+
+def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> pytest.Collector | None:
+    if file_path.suffix != ".py" and scripts.is_script(file_path):
+        return scripts.Script.from_parent(parent, path=file_path)
+    return None
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    entries = [catalog.describe(item) for item in items]
+    if path := config.getoption("--catalog"):
+        catalog.write(entries, path)
+
+    for item, entry in zip(items, entries, strict=True):
+        # scripts/test limits the time of these.
+        if entry.slow_reason:
+            item.add_marker(pytest.mark.timeout(0))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if reason := catalog.obstacle(item):
+        pytest.skip(reason)
+
+    # Without this check, a missing marker would show only on a machine that lacks Java. lib/common.sh reads the variable.
+    may_use_java = item.get_closest_marker("java") or programs.is_java_under_test()
+    os.environ["JAVA_IS_UNDECLARED"] = "" if may_use_java else "1"

@@ -144,3 +144,8 @@ use_glibc() {
     chmod +x "$prefix/gcc"
     export "CC_$1_unknown_linux_gnu=$prefix/gcc" "CARGO_TARGET_${1^^}_UNKNOWN_LINUX_GNU_LINKER=$prefix/gcc"
 }
+
+# empty_archive: stands in for a C library in a check, which links nothing. That saves compiling the library.
+empty_archive() {
+    mkdir -p "$TOOLS" && { [ -f "$TOOLS/libempty.a" ] || ar cr "$TOOLS/libempty.a"; } && realpath "$TOOLS/libempty.a"
+}

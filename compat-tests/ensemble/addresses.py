@@ -15,7 +15,7 @@ from harness.client import NODE_EXISTS, Client, ZkError
 from harness.ensemble import JAVA3, JAVA_LEADS, OX3, OX_LEADS, Ensemble
 from harness.hosts import Hosts, obstacle
 from harness.load import Load, check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, ONLY_JAVA, scenarios
 
 
 class Named(Ensemble):
@@ -178,13 +178,14 @@ def one_path_is_dead(kinds):
         ensemble.end()
 
 
+ON_HOSTS = pytest.mark.root, pytest.mark.needs("nftables")
 test = scenarios([
-    ("ox-address-changes", address_changes, OX3),
-    ("ox-own-name-is-unknown", own_name_is_unknown, OX3),
+    ("ox-address-changes", address_changes, OX3, pytest.mark.root),
+    ("ox-own-name-is-unknown", own_name_is_unknown, OX3, pytest.mark.root),
     ("ox-all-addresses-of-ipv6", all_addresses_of_ipv6, OX3),
     ("mixed-all-addresses-of-ipv6", all_addresses_of_ipv6, OX_LEADS),
-    ("ox-one-path-is-dead", one_path_is_dead, OX3),
-    ("ox-leads-one-path-is-dead", one_path_is_dead, OX_LEADS),
-    ("java-leads-one-path-is-dead", one_path_is_dead, JAVA_LEADS),
-    ("java-one-path-is-dead", one_path_is_dead, JAVA3),
+    ("ox-one-path-is-dead", one_path_is_dead, OX3, *ON_HOSTS),
+    ("ox-leads-one-path-is-dead", one_path_is_dead, OX_LEADS, *ON_HOSTS, MORE_JAVA),
+    ("java-leads-one-path-is-dead", one_path_is_dead, JAVA_LEADS, *ON_HOSTS, MORE_JAVA),
+    ("java-one-path-is-dead", one_path_is_dead, JAVA3, *ON_HOSTS, ONLY_JAVA),
 ])

@@ -7,6 +7,7 @@ import re
 import urllib.error
 import urllib.request
 
+import pytest
 from harness.client import Client, mode, word
 from harness.ensemble import Ensemble
 from harness.scenarios import scenarios
@@ -126,6 +127,7 @@ def same_answers_read_only(kinds):
 
 
 BOTH = {1: "java", 2: "ox"}
+pytestmark = pytest.mark.java
 test = scenarios([
     ("java-and-ox-same-answers", same_answers, BOTH),
     ("java-and-ox-same-answers-read-only", same_answers_read_only, BOTH),

@@ -12,6 +12,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
 from harness import programs
 from harness.ensemble import JAVA3, OX3, Ensemble
 from harness.load import check_everything
@@ -161,15 +162,19 @@ def members_are_replaced(ensemble, done, over):
         done.append(f"every member became {kind}")
 
 
+LIBRARIES = pytest.mark.java("curator"), pytest.mark.needs("kazoo")
+KAFKA = pytest.mark.java("kafka")
+HEAVY = pytest.mark.slow(reason="runs Kafka, HBase or Flink for minutes, and their JVMs need the whole machine", minutes=5)
+pytestmark = pytest.mark.load(1)
 test = scenarios([
-    ("migration", migration, JAVA3),
-    ("leader-changes", leader_changes, OX3),
-    ("systems-leader-changes", systems_leader_changes, OX3),
-    ("kafka-leader-changes", lambda kinds: systems_leader_changes(kinds, ("kafka",)), OX3),
-    ("kafka-members-die", lambda kinds: system("kafka", kinds, members_die), OX3),
-    ("hbase-members-die", lambda kinds: system("hbase", kinds, members_die), OX3),
-    ("hbase-kerberos", hbase_kerberos, JAVA3),
-    ("kafka-flow", flow, JAVA3),
-    ("kafka-secure-flow", lambda kinds: flow(kinds, secure=True), dict.fromkeys(JAVA3, "java38")),
-    ("kafka-migration", lambda kinds: system("kafka", kinds, members_are_replaced, again=True), JAVA3),
+    ("migration", migration, JAVA3, *LIBRARIES),
+    ("leader-changes", leader_changes, OX3, *LIBRARIES),
+    ("systems-leader-changes", systems_leader_changes, OX3, KAFKA, HEAVY),
+    ("kafka-leader-changes", lambda kinds: systems_leader_changes(kinds, ("kafka",)), OX3, KAFKA),
+    ("kafka-members-die", lambda kinds: system("kafka", kinds, members_die), OX3, KAFKA, HEAVY),
+    ("hbase-members-die", lambda kinds: system("hbase", kinds, members_die), OX3, pytest.mark.java("hbase"), HEAVY),
+    ("hbase-kerberos", hbase_kerberos, JAVA3, *LIBRARIES, pytest.mark.java("hbase"), pytest.mark.needs("kdc"), HEAVY),
+    ("kafka-flow", flow, JAVA3, KAFKA, HEAVY),
+    ("kafka-secure-flow", lambda kinds: flow(kinds, secure=True), dict.fromkeys(JAVA3, "java38"), KAFKA, HEAVY),
+    ("kafka-migration", lambda kinds: system("kafka", kinds, members_are_replaced, again=True), JAVA3, KAFKA, HEAVY),
 ])

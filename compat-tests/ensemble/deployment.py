@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shlex
 import shutil
@@ -14,6 +13,7 @@ from pathlib import Path
 import pytest
 from harness import programs
 from harness.client import NODE_EXISTS, Client, ZkError, word
+from harness.scenarios import Row
 from harness.server import wait_for
 
 from .healing import Members, remove
@@ -37,9 +37,7 @@ class Deployment(Members):
         return self.wrappers.get(id, [])
 
     def use(self, kind: str, *ids: int) -> None:
-        """From their next start on, these servers are `ox`, `java` or the last `release`."""
-        if kind == "release" and not os.environ.get("RELEASE_PROGRAM"):
-            pytest.skip("RELEASE_PROGRAM does not name the program of release 23a6941")
+        """From their next start on, these servers are of this kind of `programs.named`."""
         self.kinds.update(dict.fromkeys(ids, kind))
 
     def server_lines(self, voters: Sequence[int], observers: Sequence[int] = ()) -> list[str]:
@@ -133,7 +131,7 @@ class Deployment(Members):
 
     def tool(self, id: int, command: str) -> None:
         """Runs a command of the manual for this server."""
-        program = programs.tool("release" if self.kinds[id] == "release" else "ox")
+        program = programs.tool(self.kinds[id] if self.kinds[id].startswith("release") else "ox")
         for name, path in ("ZOO_CFG", self.config(id)), ("DATA_DIR", self.files(id).parent), ("BACKUP", self.backup):
             command = command.replace(name, shlex.quote(str(path)))
         first, *rest = shlex.split(command)
@@ -187,5 +185,5 @@ def run(procedure: Procedure, kind: str) -> str:
         return servers.outcome
 
 
-def rows(procedures: dict[str, Procedure], *kinds: str) -> list[tuple[str, Callable[[str], str], str]]:
-    return [(f"{kind}-{name}", partial(run, procedure), kind) for kind in kinds for name, procedure in procedures.items()]
+def rows(procedures: dict[str, Procedure], kind: str, *marks: pytest.MarkDecorator) -> list[Row]:
+    return [(f"{kind}-{name}", partial(run, procedure), kind, *marks) for name, procedure in procedures.items()]

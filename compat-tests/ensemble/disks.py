@@ -113,6 +113,7 @@ def copy_does_not_fit(kinds):
         ensemble.end()
 
 
+pytestmark = pytest.mark.root
 test = scenarios([
     ("ox-copy-does-not-fit", copy_does_not_fit, OX3),
     ("ox-disk-of-the-leader-hangs", leader_hangs, OX3),

@@ -16,7 +16,7 @@ from harness.client import Client, mode, word
 from harness.ensemble import JAVA3, OX3, Ensemble
 from harness.faults import freeze
 from harness.load import check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, ONLY_JAVA, scenarios
 from harness.server import wait_for
 
 from .reconfig import Dynamic
@@ -272,12 +272,14 @@ def copy_is_cut_off(kinds, has_epoch):
 
 JAVA_AMONG_OX, OX_AMONG_JAVA = {1: "java", 2: "ox", 3: "ox"}, {1: "ox", 2: "java", 3: "java"}
 test = scenarios([
-    (f"{who}-{name}", run, kinds)
+    (f"{who}-{name}", run, kinds, *marks)
     for name, run in [("older-copy", older_copy), ("strange-later-epoch", lambda kinds: strange_folder(kinds, 9)),
                       ("strange-same-epoch", lambda kinds: strange_folder(kinds, 5))]
-    for who, kinds in [("java", JAVA3), ("ox", OX3), ("java-among-ox", JAVA_AMONG_OX), ("ox-among-java", OX_AMONG_JAVA)]
+    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3),
+                               ("java-among-ox", JAVA_AMONG_OX, MORE_JAVA), ("ox-among-java", OX_AMONG_JAVA)]
 ] + [
-    (f"{who}-strange-earlier-epoch", lambda kinds: strange_folder(kinds, 2), kinds) for who, kinds in [("java", JAVA3), ("ox", OX3)]
+    (f"{who}-strange-earlier-epoch", lambda kinds: strange_folder(kinds, 2), kinds, *marks)
+    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3)]
 ] + [
     ("java-leaves-a-hole-in-a-log", hole_in_a_log, JAVA_AMONG_OX),
     ("java-finds-a-cut-off-copy", lambda kinds: copy_is_cut_off(kinds, True), OX_AMONG_JAVA),

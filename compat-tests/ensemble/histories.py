@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from harness import programs
 from harness.client import Client, mode
-from harness.scenarios import scenarios
+from harness.scenarios import OLDER_RELEASE, Row, needs_of, scenarios
 from harness.server import wait_for
 
 from .deployment import FIVE, OTHERS, THREE, Deployment, Procedure, rows
@@ -93,8 +93,6 @@ def foreign_directory(servers: Deployment) -> None:
 
 def unreadable_record(servers: Deployment, names: Sequence[str]) -> None:
     """The survivor of two lost disks cannot read its record. It must name the file, and keep its data."""
-    if not shutil.which("strace"):
-        pytest.skip("strace is not installed")
     servers.deploy()
     servers.add(100)
     servers.stop()
@@ -323,8 +321,6 @@ PROCEDURES: dict[str, Procedure] = {
     "rollback-noticed": partial(rolled_back_member, is_noticed=True),
     "rollback-unnoticed": partial(rolled_back_member, is_noticed=False),
     "foreign-directory": foreign_directory,
-    "unreadable-record": partial(unreadable_record, names=["memberState"]),
-    "unreadable-record-and-copy": partial(unreadable_record, names=["memberState", "memberState.copy"]),
     "flipped-records": flipped_records,
     **{f"recover-beside-{others}": partial(recover_beside, others=others) for others in ("intact", "empty", "damaged")},
     "recover-without-autocreate": partial(recover_beside, others="empty", extra=["db.autocreate=false"]),
@@ -342,11 +338,29 @@ PROCEDURES: dict[str, Procedure] = {
     "standalone-run-restarts-after-a-copy": partial(copy_of_a_standalone_run, goes_on=1),
     "standalone-run-goes-on-in-its-copy": partial(copy_of_a_standalone_run, goes_on=2),
     "set-aside-writes-are-visible": set_aside_writes_are_visible,
-    "upgrade-during-recovery": partial(change_during_recovery, before="release", after="ox"),
 }
-for other in "release", "java":
-    PROCEDURES[f"restore-beside-{other}"] = partial(restore_beside, kind=other)
-    PROCEDURES[f"back-to-{other}"] = partial(go_back, kind=other)
-    PROCEDURES[f"back-to-{other}-during-recovery"] = partial(change_during_recovery, before="ox", after=other)
+UNDER_STRACE: dict[str, Procedure] = {
+    "unreadable-record": partial(unreadable_record, names=["memberState"]),
+    "unreadable-record-and-copy": partial(unreadable_record, names=["memberState", "memberState.copy"]),
+}
 
-test = scenarios(rows(PROCEDURES, "ox"))
+
+def rows_beside(other: str, *marks: pytest.MarkDecorator) -> list[Row]:
+    procedures: dict[str, Procedure] = {
+        f"restore-beside-{other}": partial(restore_beside, kind=other),
+        f"back-to-{other}": partial(go_back, kind=other),
+        f"back-to-{other}-during-recovery": partial(change_during_recovery, before="ox", after=other),
+    }
+    if other != "java":
+        procedures[f"from-{other}-during-recovery"] = partial(change_during_recovery, before=other, after="ox")
+    return rows(procedures, "ox", *needs_of(other), *marks)
+
+
+test = scenarios([
+    *rows(PROCEDURES, "ox"),
+    *rows(UNDER_STRACE, "ox", pytest.mark.needs("strace")),
+    *rows_beside("java"),
+    *rows_beside("release"),
+    # The release with version 1 of the marker files.
+    *rows_beside("release-23a6941", OLDER_RELEASE),
+])

@@ -12,7 +12,7 @@ import time
 from harness.client import NODE_EXISTS, OPEN_ACL, Client, ZkError, text, word
 from harness.ensemble import IDLE_MS, JAVA3, JAVA_LEADS, OX3, OX_LEADS, Ensemble
 from harness.load import Load, check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, ONLY_JAVA, OTHER_JAVA, scenarios
 from lib.free_ports import free_ports
 
 from .sessions import error_of
@@ -478,30 +478,32 @@ def unfit_requests(kinds):
 
 FIVE_MIXED, FIVE_JAVA = {1: "ox", 2: "java", 3: "ox", 4: "java", 5: "ox"}, {id: "java" for id in range(1, 6)}
 test = scenarios([
-    (f"{who}-{name}", run, kinds)
+    (f"{who}-{name}", run, kinds, *marks)
     for name, run in [
         ("log-is-cut", lambda kinds: taken_back(kinds, 0)), ("leader-is-overruled", lambda kinds: taken_back(kinds, 3)), ("everything-is-copied", everything_is_copied), ("watches-move", watches_move),
         ("quotas-and-reaping", quotas_and_reaping), ("syncs-between-writes", syncs_between_writes),
     ]
-    for who, kinds in [("java", JAVA3), ("ox", OX3), ("java-leads", JAVA_LEADS), ("ox-leads", OX_LEADS)]
+    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3), ("java-leads", JAVA_LEADS), ("ox-leads", OX_LEADS)]
 ] + [
-    (f"{who}-groups-and-weights", groups_and_weights, kinds)
-    for who, kinds in [("java", FIVE_JAVA), ("mixed", FIVE_MIXED)]
+    (f"{who}-groups-and-weights", groups_and_weights, kinds, *marks)
+    for who, kinds, *marks in [("java", FIVE_JAVA, ONLY_JAVA), ("mixed", FIVE_MIXED, MORE_JAVA)]
 ] + [
-    (f"{who}-observer-master", observer_master, dict(enumerate(kinds, 1)))
-    for who, kinds in [("java", ["java"] * 4), ("ox", ["ox"] * 4), ("java-observes", ["ox", "ox", "java", "java"]),
-                       ("ox-observes", ["java", "java", "ox", "ox"]),
+    (f"{who}-observer-master", observer_master, dict(enumerate(kinds, 1)), *marks)
+    for who, kinds, *marks in [("java", ["java"] * 4, ONLY_JAVA), ("ox", ["ox"] * 4), ("java-observes", ["ox", "ox", "java", "java"]),
+                       ("ox-observes", ["java", "java", "ox", "ox"], MORE_JAVA),
                        # With servers of the line before, 3.8.
-                       ("java38-observes", ["ox", "ox", "java38", "java38"]), ("ox-observes-java38", ["java38", "java38", "ox", "ox"])]
+                       ("java38-observes", ["ox", "ox", "java38", "java38"], OTHER_JAVA),
+                       ("ox-observes-java38", ["java38", "java38", "ox", "ox"], OTHER_JAVA)]
 ] + [
-    (f"{who}-log-is-cut", lambda kinds: taken_back(kinds, 0), kinds)
+    (f"{who}-log-is-cut", lambda kinds: taken_back(kinds, 0), kinds, OTHER_JAVA)
     for who, kinds in [("java38-by-ox", {1: "ox", 2: "ox", 3: "java38"}), ("ox-by-java38", {1: "java38", 2: "java38", 3: "ox"})]
 ] + [
     ("ox-unfit-requests", unfit_requests, OX3),
     ("java-leads-unfit-requests", unfit_requests, {1: "ox", 2: "java", 3: "java"}),
-    ("java38-watches-move", watches_move, {1: "ox", 2: "java38", 3: "ox"}),
-    ("java38-leads-watches-move", watches_move, {1: "ox", 2: "ox", 3: "java38"}),
+    ("java38-watches-move", watches_move, {1: "ox", 2: "java38", 3: "ox"}, OTHER_JAVA),
+    ("java38-leads-watches-move", watches_move, {1: "ox", 2: "ox", 3: "java38"}, OTHER_JAVA),
 ] + [
-    (f"{who}-two-with-an-oracle", two_with_an_oracle, dict(enumerate(kinds, 1)))
-    for who, kinds in [("ox", ["ox", "ox"]), ("java-first", ["java", "ox"]), ("ox-first", ["ox", "java"]), ("java", ["java", "java"])]
+    (f"{who}-two-with-an-oracle", two_with_an_oracle, dict(enumerate(kinds, 1)), *marks)
+    for who, kinds, *marks in [("ox", ["ox", "ox"]), ("java-first", ["java", "ox"]), ("ox-first", ["ox", "java"], MORE_JAVA),
+                               ("java", ["java", "java"], ONLY_JAVA)]
 ])

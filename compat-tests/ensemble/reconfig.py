@@ -6,11 +6,12 @@ import socket
 import struct
 import time
 
+import pytest
 from harness.client import Client, ZkError, mode, text
 from harness.ensemble import IDLE_MS, REPLY_SECONDS, SETTINGS, Ensemble
 from harness.faults import freeze
 from harness.load import Load, check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, ONLY_JAVA, OTHER_JAVA, scenarios
 from harness.server import wait_for
 from lib.free_ports import free_ports
 
@@ -443,32 +444,32 @@ def iter_exactly(link, count):
 
 
 test = scenarios([
-    ("java-hears-a-modest-vote", hears_a_modest_vote, {1: "java", 2: "java", 3: "java"}),
+    ("java-hears-a-modest-vote", hears_a_modest_vote, {1: "java", 2: "java", 3: "java"}, ONLY_JAVA),
     ("ox-hears-a-modest-vote", hears_a_modest_vote, OX3),
-    ("ox-1-3-5-3", one_three_five_three, OX5),
+    ("ox-1-3-5-3", one_three_five_three, OX5, pytest.mark.smoke),
     ("ox-ports-change", ports_change, OX3),
     ("ox-roles-change", roles_change, OX3),
     ("ox-killed-between", killed_between, OX3),
     ("ox-misses-the-hand-over", misses_the_hand_over, OX3),
-    ("java-misses-the-hand-over", misses_the_hand_over, {1: "java", 2: "ox", 3: "ox"}),
+    ("java-misses-the-hand-over", misses_the_hand_over, {1: "java", 2: "ox", 3: "ox"}, MORE_JAVA),
     ("ox-joins-while-proposed", joins_while_proposed, OX5),
     ("java-joins-while-proposed", joins_while_proposed, {1: "java", 2: "java", 3: "ox", 4: "ox", 5: "ox"}),
     ("ox-stops-while-proposed", stops_while_proposed, OX3),
-    ("java-stops-while-proposed", stops_while_proposed, {1: "java", 2: "java", 3: "java"}),
+    ("java-stops-while-proposed", stops_while_proposed, {1: "java", 2: "java", 3: "java"}, ONLY_JAVA),
     ("java-is-to-come", stops_while_proposed, {1: "ox", 2: "java", 3: "java"}),
-    ("java-is-to-come-to-ox", stops_while_proposed, {1: "ox", 2: "ox", 3: "java"}),
-    ("ox-is-to-come-to-java", stops_while_proposed, {1: "java", 2: "java", 3: "ox"}),
+    ("java-is-to-come-to-ox", stops_while_proposed, {1: "ox", 2: "ox", 3: "java"}, MORE_JAVA),
+    ("ox-is-to-come-to-java", stops_while_proposed, {1: "java", 2: "java", 3: "ox"}, MORE_JAVA),
     ("ox-stops-before-all-have-heard", stops_before_all_have_heard, OX3),
-    ("java-stops-before-all-have-heard", stops_before_all_have_heard, {1: "java", 2: "java", 3: "java"}),
-    ("java-is-to-come-before-all-have-heard", stops_before_all_have_heard, {1: "ox", 2: "ox", 3: "java"}),
-    ("ox-is-to-come-before-all-have-heard", stops_before_all_have_heard, {1: "java", 2: "java", 3: "ox"}),
-    ("mixed-1-3-5-3-java-first", one_three_five_three, JAVA_FIRST),
+    ("java-stops-before-all-have-heard", stops_before_all_have_heard, {1: "java", 2: "java", 3: "java"}, ONLY_JAVA),
+    ("java-is-to-come-before-all-have-heard", stops_before_all_have_heard, {1: "ox", 2: "ox", 3: "java"}, MORE_JAVA),
+    ("ox-is-to-come-before-all-have-heard", stops_before_all_have_heard, {1: "java", 2: "java", 3: "ox"}, MORE_JAVA),
+    ("mixed-1-3-5-3-java-first", one_three_five_three, JAVA_FIRST, MORE_JAVA),
     ("mixed-1-3-5-3-ox-first", one_three_five_three, OX_FIRST),
-    ("mixed-ports-change-java-leads", ports_change, {1: "ox", 2: "ox", 3: "java"}),
-    ("mixed-ports-change-ox-leads", ports_change, {1: "java", 2: "java", 3: "ox"}),
-    ("mixed-roles-change-java-leads", roles_change, {1: "ox", 2: "ox", 3: "java"}),
+    ("mixed-ports-change-java-leads", ports_change, {1: "ox", 2: "ox", 3: "java"}, MORE_JAVA),
+    ("mixed-ports-change-ox-leads", ports_change, {1: "java", 2: "java", 3: "ox"}, MORE_JAVA),
+    ("mixed-roles-change-java-leads", roles_change, {1: "ox", 2: "ox", 3: "java"}, MORE_JAVA),
     ("mixed-roles-change-ox-leads", roles_change, {1: "java", 2: "java", 3: "ox"}),
     # With servers of the line before, 3.8.
-    ("java38-leads-roles-change", roles_change, {1: "ox", 2: "ox", 3: "java38"}),
-    ("ox-leads-java38-roles-change", roles_change, {1: "java38", 2: "java38", 3: "ox"}),
+    ("java38-leads-roles-change", roles_change, {1: "ox", 2: "ox", 3: "java38"}, OTHER_JAVA),
+    ("ox-leads-java38-roles-change", roles_change, {1: "java38", 2: "java38", 3: "ox"}, OTHER_JAVA),
 ])

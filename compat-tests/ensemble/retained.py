@@ -10,6 +10,7 @@ from harness import programs
 from harness.client import Client
 from harness.ensemble import OX3, Ensemble
 from harness.load import check_everything
+from harness.scenarios import MORE_JAVA, OLDER_RELEASE, needs_of
 from harness.server import wait_for
 
 PLACES = ("before", "edge", "inside", "end")
@@ -82,8 +83,15 @@ def lead_from_the_gap(ensemble: Ensemble, kind: str) -> None:
     assert ensemble.leader(90) == 1
 
 
-@pytest.mark.parametrize("changes_epoch", [False, True], ids=["same-epoch", "next-epoch"])
-@pytest.mark.parametrize(("source", "kind"), [("ox", "java"), ("ox", "release"), ("java", "ox")])
+@pytest.mark.java
+@pytest.mark.parametrize("changes_epoch", [pytest.param(False, marks=MORE_JAVA), True], ids=["same-epoch", "next-epoch"])
+@pytest.mark.parametrize(("source", "kind"), [
+    ("ox", "java"),
+    ("java", "ox"),
+    pytest.param("ox", "release", marks=needs_of("release")),
+    # The last release that does not know history-*.
+    pytest.param("ox", "release-487540e", marks=[*needs_of("release-487540e"), OLDER_RELEASE]),
+])
 def test_outdated_followers_get_the_right_tree(source: str, kind: str, changes_epoch: bool) -> None:
     with Ensemble({**OX3, 3: source}) as ensemble:
         paths = leave_a_gap(ensemble, changes_epoch)
@@ -100,6 +108,7 @@ def test_outdated_followers_get_the_right_tree(source: str, kind: str, changes_e
         assert all(file.exists() for file in archived)
 
 
+@pytest.mark.java
 def test_java_would_span_the_gap_if_the_logs_stayed_in_place() -> None:
     with Ensemble(OX3) as ensemble:
         leave_a_gap(ensemble, changes_epoch=True)

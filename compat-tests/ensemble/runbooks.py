@@ -18,7 +18,7 @@ from pathlib import Path
 
 from harness.client import Client, mode, text, word
 from harness.load import Load, check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import ONLY_JAVA, scenarios
 from harness.server import wait_for
 from lib.free_ports import free_ports
 
@@ -582,4 +582,10 @@ PROCEDURES: dict[str, Procedure] = {
     "replace-with-empty-directories": partial(roll, before=THREE, after=[1, 2, 4], is_dead=True, wipes=True),
 }
 
-test = scenarios(rows(PROCEDURES, "ox", "java"))
+# CI runs one procedure on Java too, which shows that the tools of these tests still work there.
+ON_JAVA_IN_CI = {"reset-standalone"}
+test = scenarios([
+    *rows(PROCEDURES, "ox"),
+    *rows({name: one for name, one in PROCEDURES.items() if name in ON_JAVA_IN_CI}, "java"),
+    *rows({name: one for name, one in PROCEDURES.items() if name not in ON_JAVA_IN_CI}, "java", ONLY_JAVA),
+])

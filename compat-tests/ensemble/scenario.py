@@ -6,12 +6,13 @@ import subprocess
 import threading
 import time
 
+import pytest
 from harness import programs
 from harness.client import Client, ZkError, word
 from harness.ensemble import IDLE_MS, JAVA3, JAVA_LEADS, OX3, OX_LEADS, Ensemble
 from harness.faults import freeze
 from harness.load import Load, check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, OTHER_JAVA, scenarios
 from harness.server import wait_for
 from lib.free_ports import free_ports
 
@@ -306,39 +307,39 @@ def several_addresses(kinds):
 
 OX_SMALLEST = {1: "ox", 2: "java", 3: "java"}
 test = scenarios([
-    ("ox-members", members_and_sessions, OX3),
+    ("ox-members", members_and_sessions, OX3, pytest.mark.smoke),
     ("ox-leader-dies", leader_dies, OX3),
-    ("ox-leader-stops", leader_stops, OX3),
+    ("ox-leader-stops", leader_stops, OX3, pytest.mark.smoke),
     ("mixed-leader-stops", leader_stops, OX_LEADS),
-    ("ox-everybody-dies", everybody_dies, OX3),
-    ("ox-empty-member", empty_member_joins, OX3),
+    ("ox-everybody-dies", everybody_dies, OX3, pytest.mark.smoke),
+    ("ox-empty-member", empty_member_joins, OX3, pytest.mark.smoke),
     ("ox-was-away", member_was_away, OX3),
     ("java-leads", members_and_sessions, JAVA_LEADS),
     ("ox-leads", members_and_sessions, OX_LEADS),
-    ("ox-joins-java", members_and_sessions, OX_SMALLEST),
-    ("ox-empty-joins-java", empty_member_joins, OX_SMALLEST),
+    ("ox-joins-java", members_and_sessions, OX_SMALLEST, MORE_JAVA),
+    ("ox-empty-joins-java", empty_member_joins, OX_SMALLEST, MORE_JAVA),
     ("ox-survives-java-leader", leader_dies, OX_SMALLEST),
-    ("mixed-leader-dies", leader_dies, {1: "ox", 2: "java", 3: "ox"}),
-    ("mixed-leader-dies-java", leader_dies, OX_LEADS),
-    ("mixed-empty-member", empty_member_joins, JAVA_LEADS),
+    ("mixed-leader-dies", leader_dies, {1: "ox", 2: "java", 3: "ox"}, MORE_JAVA),
+    ("mixed-leader-dies-java", leader_dies, OX_LEADS, MORE_JAVA),
+    ("mixed-empty-member", empty_member_joins, JAVA_LEADS, MORE_JAVA),
     ("mixed-empty-java-member", empty_member_joins, OX_LEADS),
-    ("mixed-was-away", member_was_away, JAVA_LEADS),
-    ("mixed-java-was-away", member_was_away, OX_LEADS),
+    ("mixed-was-away", member_was_away, JAVA_LEADS, MORE_JAVA),
+    ("mixed-java-was-away", member_was_away, OX_LEADS, MORE_JAVA),
     ("ox-addresses", several_addresses, OX3),
-    ("mixed-addresses", several_addresses, OX_LEADS),
-    ("java-addresses", several_addresses, JAVA_LEADS),
-    ("rolling-migration", rolling_migration, JAVA3),
+    ("mixed-addresses", several_addresses, OX_LEADS, MORE_JAVA),
+    ("java-addresses", several_addresses, JAVA_LEADS, MORE_JAVA),
+    ("rolling-migration", rolling_migration, JAVA3, MORE_JAVA),
     ("java-holds-its-folder", folder_is_held, {1: "java", 2: "ox", 3: "ox"}),
     # With servers of the line before, 3.8.
-    ("java38-leads", members_and_sessions, {1: "ox", 2: "java", 3: "java38"}),
+    ("java38-leads", members_and_sessions, {1: "ox", 2: "java", 3: "java38"}, OTHER_JAVA),
     ("ox-leads-java38", members_and_sessions, {1: "java38", 2: "java", 3: "ox"}),
-    ("mixed-leader-dies-java38", leader_dies, {1: "java38", 2: "ox", 3: "java"}),
-    ("java38-empty-member", empty_member_joins, {1: "java38", 2: "ox", 3: "ox"}),
-    ("ox-empty-joins-java38", empty_member_joins, {1: "ox", 2: "java38", 3: "java38"}),
-    ("rolling-migration-java38", rolling_migration, {1: "java38", 2: "java38", 3: "java38"}),
+    ("mixed-leader-dies-java38", leader_dies, {1: "java38", 2: "ox", 3: "java"}, OTHER_JAVA),
+    ("java38-empty-member", empty_member_joins, {1: "java38", 2: "ox", 3: "ox"}, OTHER_JAVA),
+    ("ox-empty-joins-java38", empty_member_joins, {1: "ox", 2: "java38", 3: "java38"}, OTHER_JAVA),
+    ("rolling-migration-java38", rolling_migration, {1: "java38", 2: "java38", 3: "java38"}, OTHER_JAVA),
     # With servers of 3.10, which needs Java 17.
-    ("java310-leads", members_and_sessions, {1: "ox", 2: "ox", 3: "java310"}),
+    ("java310-leads", members_and_sessions, {1: "ox", 2: "ox", 3: "java310"}, OTHER_JAVA),
     ("ox-leads-java310", members_and_sessions, {1: "java310", 2: "ox", 3: "ox"}),
-    ("mixed-leader-dies-java310", leader_dies, {1: "java310", 2: "ox", 3: "java310"}),
-    ("rolling-migration-java310", rolling_migration, {1: "java310", 2: "java310", 3: "java310"}),
+    ("mixed-leader-dies-java310", leader_dies, {1: "java310", 2: "ox", 3: "java310"}, OTHER_JAVA),
+    ("rolling-migration-java310", rolling_migration, {1: "java310", 2: "java310", 3: "java310"}, OTHER_JAVA),
 ])

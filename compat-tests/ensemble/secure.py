@@ -12,7 +12,7 @@ import time
 import pytest
 from harness.client import Client
 from harness.ensemble import Ensemble
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, scenarios
 
 JAAS = """
 QuorumServer {
@@ -194,16 +194,17 @@ def renewed(kinds):
 
 
 OX, MIXED, JAVA_LEADS = {1: "ox", 2: "ox", 3: "ox"}, {1: "java", 2: "java", 3: "ox"}, {1: "ox", 2: "ox", 3: "java"}
+pytestmark = pytest.mark.needs("openssl")
 test = scenarios([
     ("ox-certificates-are-renewed", renewed, OX),
-    ("java-leads-certificates-are-renewed", renewed, JAVA_LEADS),
+    ("java-leads-certificates-are-renewed", renewed, JAVA_LEADS, MORE_JAVA),
     ("ox-tls", secured(True, False), OX),
     ("ox-sasl", secured(False, True), OX),
-    ("ox-leads-tls", secured(True, False), MIXED),
+    ("ox-leads-tls", secured(True, False), MIXED, MORE_JAVA),
     ("java-leads-tls", secured(True, False), JAVA_LEADS),
-    ("ox-leads-sasl", secured(False, True), MIXED),
+    ("ox-leads-sasl", secured(False, True), MIXED, MORE_JAVA),
     ("java-leads-sasl", secured(False, True), JAVA_LEADS),
     ("ox-leads-tls-and-sasl", secured(True, True), MIXED),
-    ("mixed-changes-over-to-tls", changes_over, {1: "java", 2: "ox", 3: "ox"}),
+    ("mixed-changes-over-to-tls", changes_over, {1: "java", 2: "ox", 3: "ox"}, MORE_JAVA),
     ("ox-strangers-stay-outside", strangers, OX),
 ])

@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """Repeats sequences of the exhaustive check on real processes. After each step, the same members must serve the same writes."""
+# scenario: args=$OXKEEPER needs=oxkeeper,rust,java,cc minutes=15 slow="compiles the simulator, and runs 20 of its sequences on real processes"
 
 import argparse
 import asyncio
 import json
+import os
 import re
 import shutil
 import signal
@@ -163,7 +165,7 @@ def main():
     parser.add_argument("oxkeeper", type=programs.executable)
     parser.add_argument("sequences", nargs="*", help="steps as the simulator prints them; by default random ones")
     parser.add_argument("--simulator", type=programs.executable, default=programs.ROOT / "scripts/simulate")
-    parser.add_argument("--seed", type=int, default=0, help="the seed of the first random sequence")
+    parser.add_argument("--seed", type=int, default=os.environ.get("SEQUENCES_FROM", "0"), help="the seed of the first random sequence")
     parser.add_argument("--count", type=int, default=20)
     parser.add_argument("--jobs", type=int, default=5)
     args = parser.parse_args()

@@ -12,7 +12,7 @@ import time
 from harness.client import OPEN_ACL, Client, ZkError, mode, text, word
 from harness.ensemble import IDLE_MS, Ensemble
 from harness.faults import freeze
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, ONLY_JAVA, OTHER_JAVA, scenarios
 from harness.server import wait_for
 from harness.wire import hello
 
@@ -315,19 +315,19 @@ test = scenarios([
     ("ox-local-refusing", lambda kinds: local_sessions(kinds, False), OX3),
     ("ox-read-only", read_only, OX3),
     ("ox-unsure-leader", unsure_leader, dict.fromkeys(range(1, 6), "ox")),
-    ("mixed-unsure-leader", unsure_leader, {1: "java", 2: "java", 3: "java", 4: "java", 5: "ox"}),
-    ("java38-unsure-leader", unsure_leader, {1: "ox", 2: "java38", 3: "java38", 4: "java38", 5: "ox"}),
+    ("mixed-unsure-leader", unsure_leader, {1: "java", 2: "java", 3: "java", 4: "java", 5: "ox"}, MORE_JAVA),
+    ("java38-unsure-leader", unsure_leader, {1: "ox", 2: "java38", 3: "java38", 4: "java38", 5: "ox"}, OTHER_JAVA),
     ("ox-lone-writer", lone_writer, OX3),
-    ("mixed-lone-writer", lone_writer, {1: "ox", 2: "java", 3: "ox"}),
+    ("mixed-lone-writer", lone_writer, {1: "ox", 2: "java", 3: "ox"}, MORE_JAVA),
     ("ox-quiet-term", quiet_term, OX3),
     ("mixed-quiet-term", quiet_term, {1: "ox", 2: "java", 3: "java"}),
-    ("java-quiet-term", quiet_term, JAVA3),
-    ("java-local-upgrading", lambda kinds: local_sessions(kinds, True), JAVA3),
-    ("java-local-refusing", lambda kinds: local_sessions(kinds, False), JAVA3),
-    ("java-read-only", read_only, JAVA3),
-    *[(f"{who}-{name}", run, kinds) for name, run in (("late-handshake", late_handshake), ("long-farewell", long_farewell))
-      for who, kinds in (("ox", OX3), ("ox-leads", {1: "java", 2: "java", 3: "ox"}), ("java", JAVA3))
+    ("java-quiet-term", quiet_term, JAVA3, ONLY_JAVA),
+    ("java-local-upgrading", lambda kinds: local_sessions(kinds, True), JAVA3, ONLY_JAVA),
+    ("java-local-refusing", lambda kinds: local_sessions(kinds, False), JAVA3, ONLY_JAVA),
+    ("java-read-only", read_only, JAVA3, ONLY_JAVA),
+    *[(f"{who}-{name}", run, kinds, *marks) for name, run in (("late-handshake", late_handshake), ("long-farewell", long_farewell))
+      for who, kinds, *marks in (("ox", OX3), ("ox-leads", {1: "java", 2: "java", 3: "ox"}), ("java", JAVA3, ONLY_JAVA))
       if (who, name) != ("java", "long-farewell")],  # whose servers all end
     ("mixed-local-upgrading", lambda kinds: local_sessions(kinds, True), {1: "ox", 2: "ox", 3: "java"}),
-    ("mixed-local-refusing", lambda kinds: local_sessions(kinds, False), {1: "java", 2: "java", 3: "ox"}),
+    ("mixed-local-refusing", lambda kinds: local_sessions(kinds, False), {1: "java", 2: "java", 3: "ox"}, MORE_JAVA),
 ])

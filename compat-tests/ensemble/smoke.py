@@ -19,6 +19,8 @@ SESSION_SECONDS = 30
 WRITERS_PER_MEMBER = 2
 WRITES_PER_PHASE = 20
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.fixture
 def ensemble() -> Iterator[Ensemble]:

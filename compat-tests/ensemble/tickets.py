@@ -10,7 +10,7 @@ import time
 
 import pytest
 from harness.ensemble import JAVA_LEADS, OX3, OX_LEADS, Ensemble
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, OTHER_JAVA, scenarios
 from harness.server import wait_for
 from lib.free_ports import free_ports
 
@@ -32,7 +32,7 @@ class Kerberized(Ensemble):
 
     def __init__(self, kinds, host=None, extra=()):
         if not shutil.which("krb5kdc"):
-            pytest.skip("there is no KDC: scripts/test kerberos installs one")
+            pytest.skip("there is no KDC: scripts/test --install tickets installs one")
         # With fips-mode as it comes.
         extra = [*SASL[:3], "quorum.auth.kerberos.servicePrincipal=zkquorum/_HOST", *extra]
         super().__init__(kinds, {id: [host or f"127.0.0.{id}"] for id in kinds}, extra)
@@ -253,12 +253,13 @@ def strangers(kinds):
         ensemble.end()
 
 
+pytestmark = pytest.mark.needs("kdc")
 test = scenarios([
     ("ox-leads-kerberos", led(), OX_LEADS),
     ("java-leads-kerberos", led(), JAVA_LEADS),
-    ("java38-leads-kerberos", led(), {1: "ox", 2: "ox", 3: "java38"}),
-    ("mixed-canonical-names", led(canonical=True), {1: "ox", 2: "java", 3: "ox"}),
-    ("mixed-every-cipher", every_cipher, {1: "ox", 2: "java", 3: "ox"}),
+    ("java38-leads-kerberos", led(), {1: "ox", 2: "ox", 3: "java38"}, OTHER_JAVA),
+    ("mixed-canonical-names", led(canonical=True), {1: "ox", 2: "java", 3: "ox"}, MORE_JAVA),
+    ("mixed-every-cipher", every_cipher, {1: "ox", 2: "java", 3: "ox"}, MORE_JAVA),
     ("ox-kdc-is-away", kdc_is_away, OX3),
     ("ox-kdc-trickles", kdc_trickles, OX3),
     ("ox-keys-change", keys_change, OX3),

@@ -9,6 +9,7 @@ from harness.server import wait_for
 
 # After a session's expiry, a Java leader would send a snapshot instead of TRUNC.
 TIMEOUT_MS = 300_000
+OTHERS = ["ox", pytest.param("java", marks=pytest.mark.java)]
 
 
 def propose_alone(ensemble: Ensemble) -> None:
@@ -35,7 +36,7 @@ def tree_after_a_write(ensemble: Ensemble) -> str:
     return ensemble.trees()
 
 
-@pytest.mark.parametrize("others", ["ox", "java"])
+@pytest.mark.parametrize("others", OTHERS)
 def test_a_trunc_keeps_the_tree(others: str) -> None:
     with Ensemble({1: others, 2: others, 3: "ox"}, extra=[f"maxSessionTimeout={TIMEOUT_MS}"]) as ensemble:
         propose_alone(ensemble)
@@ -54,7 +55,7 @@ def test_a_trunc_keeps_the_tree(others: str) -> None:
         assert ensemble.trees() == tree
 
 
-@pytest.mark.parametrize("others", ["ox", "java"])
+@pytest.mark.parametrize("others", OTHERS)
 def test_the_same_leader_commits_the_proposal_in_its_next_epoch(others: str) -> None:
     with Ensemble({1: others, 2: others, 3: "ox"}, extra=[f"maxSessionTimeout={TIMEOUT_MS}"]) as ensemble:
         propose_alone(ensemble)

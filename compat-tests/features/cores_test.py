@@ -24,6 +24,8 @@ MB = 1 << 20
 MANY = {"reactorThreads": 64}
 SET_WATCHES = 101
 
+pytestmark = [pytest.mark.oxkeeper, pytest.mark.needs("cc", "openssl"), pytest.mark.load(1)]
+
 
 @contextlib.contextmanager
 def serving(home: Path, settings: Mapping[str, object], environment: Mapping[str, str] | None = None) -> Iterator[Server]:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 COMPAT = Path(__file__).resolve().parents[1]
 ROOT = COMPAT.parent
+TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 CACHE = Path(os.environ.get("OXKEEPER_CACHE") or ROOT / "target/compat-cache").resolve()
 
 
@@ -35,26 +36,37 @@ def java(*jvm_flags: str) -> Program:
     return Program(installed("java"), jvm_flags)
 
 
-def release() -> Program:
-    """RELEASE_PROGRAM, or an earlier release that is built from Git."""
-    return Program(installed("release"))
+def releases() -> list[str]:
+    """The abbreviated commits of all releases, oldest first."""
+    return [line[:7] for line in (COMPAT / "release/releases.txt").read_text().splitlines()]
 
 
 def under_test() -> Program:
-    """SERVER_CMD, or Apache ZooKeeper without it."""
-    command = os.environ.get("SERVER_CMD")
-    return Program(tuple(shlex.split(command))) if command else java()
+    """SERVER_CMD, or the debug build without it. lib/common.sh has the same rules."""
+    words = shlex.split(os.environ.get("SERVER_CMD", ""))
+    if not words:
+        return oxkeeper(TARGET / "debug/oxkeeper")
+
+    if "/" in words[0]:
+        words[0] = os.path.abspath(words[0])
+    if len(words) == 1 and not is_java_under_test():
+        words.append("server")
+    return Program(tuple(words))
+
+
+def is_java_under_test() -> bool:
+    return os.environ.get("SERVER_CMD", "").rstrip("'").endswith("/java-server")
 
 
 def named(kind: str) -> Program:
-    """`ox` is the server under test. The others are `java`, `java38`, `java310` and `release`."""
+    """`ox` is the server under test. The others are `java`, `java38`, `java310`, the last `release`, and `release-COMMIT`."""
     return under_test() if kind == "ox" else Program(installed(kind))
 
 
 def tool(kind: str = "ox") -> list[str]:
     """The command of an Oxkeeper program, to which a subcommand is appended."""
-    first, *rest = named(kind).command[:-1]
-    return [os.path.abspath(first) if "/" in first else first, *rest]
+    command = named(kind).command
+    return list(command[:-1] or command)
 
 
 def executable(text: str) -> Path:

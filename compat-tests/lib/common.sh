@@ -14,6 +14,7 @@ mkdir -p "$CACHE" && CACHE="$(cd "$CACHE" && pwd)"
 export COMPAT ROOT LIB CACHE PYTHONPATH="$COMPAT"
 # Scenarios change folders; a relative SERVER_CMD is meant from here.
 if [[ ${SERVER_CMD:-} == */* && $SERVER_CMD != /* ]]; then export SERVER_CMD="$PWD/$SERVER_CMD"; fi
+TARGET="$(cd "$ROOT" && realpath -m "${CARGO_TARGET_DIR:-target}")"
 NAME=compat PASSED=0 FAILED=0 SKIPPED=0 PIDS=() STARTED=$SECONDS
 # Small and quiet JVMs: the machine may have two cores, and most of them live for a second.
 JVM=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true)
@@ -23,12 +24,26 @@ export REACTORS=4
 
 note() { printf '%s [%s] %s\n' "$(date +%H:%M:%S)" "$NAME" "$*" >&2; }
 
+# ---- the server under test ---------------------------------------------------------------------
+
+is_java_under_test() { [[ ${SERVER_CMD:-} == */java-server ]]; }
+
+# choose_server: SERVER_CMD, or the debug build without it. harness/programs.py has the same rules.
+choose_server() {
+    export SERVER_CMD="${SERVER_CMD:-$TARGET/debug/oxkeeper}"
+    [[ $SERVER_CMD == *\ * ]] || is_java_under_test || SERVER_CMD+=" server"
+    command -v "${SERVER_CMD%% *}" >/dev/null && return
+    note "${SERVER_CMD%% *} does not exist: run cargo build, or name a server in SERVER_CMD"
+    return 1
+}
+
 # ---- jars and classes --------------------------------------------------------------------------
 
 # resolve POM: the jars of poms/POM.xml, once, in $CACHE/POM-<hash of the pom>/lib. A changed pom gets a new
 # folder, so that running processes keep theirs.
 resolve() {
     local pom="$LIB/poms/$1.xml" dir
+    [ -z "${JAVA_IS_UNDECLARED:-}" ] || { note "this test uses Java, but does not state that it needs java"; return 1; }
     dir="$CACHE/$1-$(sha256sum <"$pom" | cut -c1-12)"
     (
         flock 9
@@ -124,6 +139,7 @@ begin() {
       for c in $(ps -o pid=,comm= --ppid $$ | awk '$2 == "timeout" {print $1}'); do kill "$c"; done
     ) >/dev/null 2>&1 8>&- &
     WATCHDOG=$!
+    choose_server || give_up "there is no server to test"
 }
 
 finish() {

@@ -11,14 +11,30 @@ from unittest import mock
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parents[1] / "scripts/testing"))
+from catalog import PART_MINUTES, Scenario, minutes, slow_parts
+from choice import choose, parse_arguments
 from job import Job, count_tests, is_alive, skips
-from plan import ALL, ALONE, SLOW, Step, next_step, with_preparation
-from run import parse_arguments
+from plan import ALONE, Step, next_step, with_preparation
+
+SCENARIOS = [
+    Scenario("ensemble/basic.py::test[ox-members]", is_smoke=True),
+    Scenario("ensemble/basic.py::test[ox-leader-dies]"),
+    Scenario("ensemble/basic.py::test[java-leads]", needs=("java",)),
+    Scenario("ensemble/basic.py::test[java-only]", needs=("java",), slow_reason="no Oxkeeper", minutes=15),
+    Scenario("ensemble/back_test.py::test_going_back", needs=("release",), load=1),
+    Scenario("tools/shell/run.sh::shell", load=ALONE),
+    Scenario("stress/kill/run.sh::kill-long", needs=("examples",), slow_reason="many rounds", minutes=30),
+    Scenario("stress/kill/run.sh::shell-hard", needs=("examples",), slow_reason="many rounds", minutes=20),
+]
 
 
-def chosen(*arguments: str) -> list[str]:
+def steps(*arguments, has_server=False):
     with mock.patch("sys.argv", ["test", *arguments]):
-        return parse_arguments().steps
+        return choose(parse_arguments(), lambda: SCENARIOS, has_server)
+
+
+def chosen(*arguments):
+    return [name for step in steps(*arguments) for name in [scenario.name for scenario in step.scenarios] or [step.name]]
 
 
 def run(script, stop_after_output=False):
@@ -48,13 +64,39 @@ class Runner(unittest.TestCase):
         self.assertEqual(count_tests(output, 0), (4, 0, 2))
         self.assertEqual(skips(output), ["SKIP disk::full needs root"])
 
-    def test_arguments_choose_the_steps(self) -> None:
-        self.assertEqual(chosen(), ["rust", "smoke", "interface"])
-        self.assertEqual(chosen("live", "--verbose", "fmt"), ["live", "fmt"])
-        self.assertEqual(chosen("--rest", "semver"), ["semver", *chosen("--rest")])
+    def test_the_default_run_has_the_rust_tests_and_the_smoke_tests(self):
+        self.assertEqual(chosen(), ["rust", "ox-members"])
 
-    def test_ci_runs_each_step_once_except_the_slow_ones(self) -> None:
-        self.assertCountEqual(chosen() + chosen("--rest"), set(chosen("--full")) - {step.name for step in SLOW})
+    def test_ci_and_the_slow_parts_together_run_each_test_once(self):
+        parts = chosen("--slow", "--part", "1") + chosen("--slow", "--part", "2")
+        self.assertCountEqual(parts, ["java-only", "kill-long", "shell-hard"])
+        self.assertCountEqual(chosen() + chosen("--rest") + parts, chosen("--full"))
+        self.assertLessEqual({scenario.name for scenario in SCENARIOS}, set(chosen("--full")))
+        self.assertTrue(all(minutes(part) <= PART_MINUTES for part in slow_parts(SCENARIOS)))
+
+    def test_names_narrow_the_choice(self):
+        self.assertCountEqual(chosen("fmt", "--verbose", "shell"), ["fmt", "shell"])
+        self.assertCountEqual(chosen("java"), ["java-leads", "java-only"])
+        self.assertEqual(chosen("--rest", "java"), ["java-leads"])
+        self.assertEqual(chosen("shell"), ["shell"])
+        self.assertEqual(chosen("smoke"), ["ox-members"])
+        for name in "back", "ensemble/back", "compat-tests/ensemble/back_test.py", "test_going_back":
+            self.assertEqual(chosen(name), ["test_going_back"])
+
+    def test_a_choice_of_nothing_is_an_error(self):
+        for arguments in ["she"], ["--rest", "kill"], ["--slow", "--part", "3"], ["--slow", "--part", "0"]:
+            with self.assertRaises(SystemExit) as raised:
+                chosen(*arguments)
+            self.assertIsInstance(raised.exception.code, str)
+
+    def test_only_what_is_needed_is_built(self):
+        def builds(*arguments, has_server):
+            return [step.name for step in with_preparation(steps(*arguments, has_server=has_server)) if "build" in step.name]
+
+        self.assertEqual(builds("shell", has_server=False), ["build"])
+        self.assertEqual(builds("shell", has_server=True), [])
+        self.assertEqual(builds("kill", has_server=True), ["build"])
+        self.assertEqual(builds("back", has_server=False), ["build", "build-release"])
 
     def test_the_exit_status_counts(self):
         self.assertEqual(run("true")[0], (1, 0, 0))
@@ -69,7 +111,7 @@ class Runner(unittest.TestCase):
 
     def test_every_step_runs_within_the_limits(self):
         for cores in (0, 1, 2, 64):
-            waiting, running, passed = with_preparation([step.name for step in ALL]), [], set()
+            waiting, running, passed = with_preparation(steps("--full")), [], set()
             while waiting:
                 while step := next_step(waiting, running, passed, cores):
                     self.assertLessEqual(set(step.after), passed)

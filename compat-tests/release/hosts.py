@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """hosts.py OXKEEPER [NAME...]: the server and the tools on a host with other users, other servers and little space."""
+# scenario: args=$OXKEEPER needs=oxkeeper,root load=0.2
 
 import contextlib
 import os

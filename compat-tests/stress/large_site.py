@@ -8,6 +8,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from time import monotonic
 
+import pytest
 from harness import faults, programs
 from harness.aio import WAIT_S, Ensemble, Member, until
 from harness.client import Client
@@ -123,4 +124,5 @@ def survives_a_killed_leader(site: Site) -> str:
         return asyncio.run(main(Path(directory)))
 
 
+pytestmark = [pytest.mark.java("curator", "kafka"), pytest.mark.slow(reason="loads a million znodes beside Kafka and 60 writers", minutes=6)]
 test = scenarios([("large-site", survives_a_killed_leader, Site(znodes=1_000_000, writers=20))])

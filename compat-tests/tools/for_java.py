@@ -3,6 +3,7 @@
 
 Oxkeeper writes the data of each case, and must accept the case itself.
 """
+# scenario: name=for-java args=$OXKEEPER needs=oxkeeper,java:zookeeper-3.8:zookeeper-3.10,openssl minutes=6 slow="starts Java servers of three releases for each case"
 
 import os
 import shutil

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
+import pytest
 from harness import programs
 from harness.client import Client, mode, word
 from harness.scenarios import scenarios
@@ -284,4 +285,9 @@ def interrupt(scenario: Callable[[Run], None], kind: str) -> str:
 
 
 BY_KIND = {"ox": [backup, restore, replace, recover, purge, txnlog, init, subtrees, members], "java": [restore, replace, subtrees]}
+pytestmark = [
+    pytest.mark.oxkeeper,
+    pytest.mark.needs("strace"),
+    pytest.mark.slow(reason="repeats a command on fresh servers for each of ten system calls", minutes=1.5),
+]
 test = scenarios([(f"{kind}-{one.__name__}", partial(interrupt, one), kind) for kind, group in BY_KIND.items() for one in group])

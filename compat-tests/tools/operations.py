@@ -25,6 +25,7 @@ from harness import programs
 from harness.client import Client, ZkError
 from harness.ensemble import Ensemble
 from harness.faults import paused
+from harness.scenarios import needs_of
 from lib.free_ports import free_ports
 
 AUTH = "digest:super:secret"
@@ -380,7 +381,8 @@ def started() -> Iterator[Callable[[str], Operated]]:
         yield start
 
 
-@pytest.mark.parametrize(("kind", "step"), [(kind, step) for kind, steps in STEPS.items() for step in steps])
+@pytest.mark.oxkeeper
+@pytest.mark.parametrize(("kind", "step"), [pytest.param(kind, step, marks=needs_of(kind)) for kind, steps in STEPS.items() for step in steps])
 def test(started: Callable[[str], Operated], kind: str, step: Step) -> None:
     """Each step builds on the earlier ones, so those that were not selected run first."""
     ensemble = started(kind)

@@ -85,13 +85,14 @@ def send(pids: list[int], number: signal.Signals) -> None:
 class Job:
     def __init__(self, step: Step, command: list[str], limit_seconds: float) -> None:
         self.step = step
-        self.log = LOGS / f"{step.name}.log"
+        self.log = LOGS / f"{step.name.replace('/', '-')}.log"
         self.started = time.monotonic()
         self.seconds = self.cpu_seconds = 0.0
         self._limit_seconds = limit_seconds
         self.log.write_text("")
         with self.log.open("a") as log:
             self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                             env={**os.environ, "NEEDS": " ".join(step.needs)},
                                              preexec_fn=self._set_up_child)  # noqa: PLW1509 (the runner has no threads)
 
     def _set_up_child(self) -> None:

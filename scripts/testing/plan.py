@@ -1,6 +1,9 @@
 """The steps of scripts/test, and which of them may run at the same time. steps.sh has their commands."""
 
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import dataclass, replace
+
+from catalog import Scenario
 
 # The load of a step that must have the machine to itself.
 ALONE = float("inf")
@@ -15,93 +18,82 @@ class Step:
     load: float = 0
     # Cargo locks its target directory, so these steps take turns.
     uses_cargo: bool = False
+    # What install.sh must install for it.
+    needs: tuple[str, ...] = ()
+    # What pytest runs. A step without scenarios has a function in steps.sh.
+    scenarios: tuple[Scenario, ...] = ()
 
 
-def cargo(name: str, load: float = 0) -> Step:
-    return Step(name, ("toolchain",), load, uses_cargo=True)
-
-
-def scenario(name: str, load: float) -> Step:
-    return Step(name, ("install", "build"), load)
+def cargo(name: str, load: float = 0, *needs: str) -> Step:
+    return Step(name, ("toolchain",), load, uses_cargo=True, needs=needs)
 
 
 # These run when a chosen step needs them, and count as a test only if they fail.
-PREPARATION = [Step("toolchain"), Step("install", ("toolchain",), load=0.6), cargo("build", 1), cargo("build-tests", 1)]
-
-# Steps start in the order of these lists, so the long ones come first.
-# The steps of a run without arguments share one build, and need neither root nor Java.
-DEFAULT = [
-    Step("rust", ("build-tests",), load=1, uses_cargo=True),
-    scenario("smoke", 0.8),
-    scenario("interface", 0.2),
+PREPARATION = [
+    Step("toolchain", needs=("rust",)),
+    Step("install", load=0.6),
+    cargo("build", 1),
+    cargo("build-tests", 1),
+    # It copies the compiled dependencies, which must not change meanwhile.
+    Step("build-release", ("build",), load=1, uses_cargo=True, needs=("release",)),
 ]
 
-# CI runs these after the default steps.
-REST = [
-    Step("fmt", ("toolchain",), load=0.2),
-    Step("lint", ("install",), load=0.2),
-    Step("deny", ("install",), load=0.2),
+RUST_TESTS = Step("rust", ("build-tests",), load=1, uses_cargo=True)
+
+# The checks of the source code, which CI runs after the default steps. Steps start in this order, and before the scenarios.
+SOURCE_CHECKS = [
+    Step("fmt", ("toolchain",), load=0.2, needs=("rust_linters",)),
+    Step("lint", ("install",), load=0.5, needs=("linters",)),
+    Step("deny", ("toolchain", "install"), load=0.2, needs=("cargo_deny",)),
     # These often use only one core, so they run while scenarios can use the other.
-    cargo("clippy", 1),
+    cargo("clippy", 1, "rust_linters"),
     cargo("doc", 1),
     cargo("loom", 1),
     # The last step that uses Cargo must be able to use all cores.
     cargo("seeds"),
-    scenario("kazoo", 0.2),
-    scenario("ensemble", 0.8),
-    scenario("curator", 0.2),
-    scenario("docs", 1),
-    scenario("live-quick", 0.6),
-    scenario("cores", 1),
-    scenario("image", 1),
-    scenario("kafka-ensemble", 1),
-    scenario("hostile", 1),
-    scenario("migration", 1),
-    scenario("web", 1),
-    scenario("tls", 1),
-    scenario("kerberos", 0.6),
-    scenario("zkcli", 0.6),
-    scenario("kill9", 1),
-    scenario("differential", 1),
-    scenario("metrics", 0.6),
-    scenario("admin", 0.6),
-    scenario("test-server", 0.6),
-    scenario("identity-quick", 0.6),
-    scenario("top", 0.6),
-    scenario("java-matrix", 0.3),
-    scenario("operations", 0.3),
-    scenario("operator", 0.2),
-    scenario("hosts", 0.2),
-    scenario("cclient", 0.2),
-    # It measures how long a command takes.
-    scenario("oxcli", ALONE),
 ]
 
-SLOW = [
-    Step("workflow", ("install",), ALONE),
-    Step("macos", ("toolchain",), ALONE),
-    Step("semver", ("toolchain",), ALONE),
-    *(scenario(name, ALONE) for name in (
-        "tls-matrix", "package", "package-lint", "formats", "crate", "helm", "docker", "gozk", "kafka", "hbase", "systems",
-        "ensemble-long", "operations-java", "clients", "differential-long", "campaigns", "faults", "partial-failures", "upgrade",
-        "saturation", "kubernetes", "docs-secured", "for-java", "hbase-kerberos", "interruptions", "runbooks", "chdb",
-        "calm", "pauses", "guest", "live", "active-directory", "large-site", "identity",
-    )),
-    Step("embedded", ("build-tests",), ALONE),
-    Step("simulation", ("toolchain",), ALONE),
-    Step("fuzz", ("toolchain",), ALONE),
-]
 
-ALL = DEFAULT + REST + SLOW
+def scenario_steps(scenarios: list[Scenario], has_server: bool) -> list[Step]:
+    """Makes one step of those scenarios of a file that need the same. A slow step runs alone."""
+    groups: dict[tuple[str, float, tuple[str, ...]], list[Scenario]] = {}
+    for scenario in scenarios:
+        load = ALONE if scenario.slow_reason else scenario.load
+        groups.setdefault((scenario.file, load, scenario.needs), []).append(scenario)
+
+    steps = []
+    numbers: Counter[str] = Counter()
+    for (file, load, needs), group in groups.items():
+        after = ["install"]
+        if not has_server or "examples" in needs:
+            after.append("build")
+        if "release" in needs:
+            after.append("build-release")
+
+        numbers[file] += 1
+        name = file if numbers[file] == 1 else f"{file}.{numbers[file]}"
+        steps.append(Step(name, tuple(after), load, needs=needs, scenarios=tuple(group)))
+
+    # The steps that mostly wait take the longest, and so do those with many scenarios.
+    return sorted(steps, key=lambda step: (step.load, -len(step.scenarios)))
 
 
-def with_preparation(names: list[str]) -> list[Step]:
-    """Returns the named steps and those that they need, in the order in which they start."""
-    steps, wanted = PREPARATION + ALL, set(names)
-    for step in reversed(steps):
+def with_preparation(chosen: list[Step]) -> list[Step]:
+    """Returns the chosen steps and those that they need, in the order in which they start."""
+    wanted = {name for step in chosen for name in step.after}
+    for step in reversed(PREPARATION):
         if step.name in wanted:
             wanted.update(step.after)
-    return [step for step in steps if step.name in wanted]
+
+    preparation = []
+    for step in PREPARATION:
+        if step.name == "install":
+            # Both steps may call apt.
+            after = ("toolchain",) if "toolchain" in wanted else ()
+            step = replace(step, after=after, needs=tuple(sorted({need for one in chosen for need in one.needs})))
+        if step.name in wanted:
+            preparation.append(step)
+    return preparation + chosen
 
 
 def next_step(waiting: list[Step], running: list[Step], passed: set[str], cores: float) -> Step | None:

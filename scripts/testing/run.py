@@ -1,38 +1,24 @@
-"""The test command. Without arguments it runs the Rust tests, the interface check and real ensembles on one debug build,
-and needs neither root nor Java. Each step installs the packages that it needs. The steps run side by side, until one fails.
-The last line is 'N passed, N failed, N skipped'. The logs of the steps are in target/test-logs.
-"""
+"""Runs the chosen steps side by side, and reports their results. choice.py has the command line."""
 
 import argparse
 import os
 import re
+import secrets
 import signal
 import sys
 import tempfile
 import time
 
+from catalog import collect, minutes
+from choice import choose, parse_arguments, print_list
 from job import LOGS, Counts, Job, skips, total
-from plan import (
-    ALL,
-    DEFAULT,
-    PREPARATION,
-    REST,
-    SLOW,
-    Step,
-    next_step,
-    with_preparation,
-)
+from plan import PREPARATION, RUST_TESTS, Step, next_step, with_preparation
 
-ENVIRONMENT = """environment:
-  SERVER_CMD              tests `$SERVER_CMD zoo.cfg` instead of a new build; compat-tests/lib/java-server is Apache's server
-  OXKEEPER_TEST_PROFILE   Cargo profile of the server under test (default dev; quick with --full)
-  OXKEEPER_TEST_FEATURES  its Cargo features (default none; vendored-openssl with --full)
-  OXKEEPER_CACHE          where jars and packages are kept (default target/compat-cache)
-  STEP_SECONDS            a step that runs longer fails (default 3600; a day with --full, and for the steps that it adds)
-  TEST_CORES              the cores that the steps share (default all); 0 runs the steps with servers one at a time
-  ENSEMBLE_JOBS           ensemble scenarios that run at the same time (default 2)
-"""
 TAIL_LINES = 60
+# A slow step may take this many times its estimate, on top of the limit of every step.
+SLOW_MARGIN = 3
+# The first seeds of the slow tests that draw their input.
+SEED_VARIABLES = ("SIMULATION_FROM", "CALM_FROM", "FAULTS_FROM", "SEQUENCES_FROM", "INTERRUPTION_SEED")
 
 
 def number_from_environment(name: str, default: float) -> float:
@@ -40,30 +26,6 @@ def number_from_environment(name: str, default: float) -> float:
     if value and not re.fullmatch(r"\d+(\.\d+)?", value):
         sys.exit(f"{name} is {value!r}: set it to a number")
     return float(value or default)
-
-
-def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser("scripts/test", description=__doc__, epilog=ENVIRONMENT,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("steps", nargs="*", metavar="STEP", help=f"the steps to run (default: {' '.join(step.name for step in DEFAULT)})")
-    parser.add_argument("--rest", action="store_true", help="run the steps that CI runs after the default ones")
-    parser.add_argument("--full", action="store_true", help="run all steps, on an optimized server; takes hours")
-    parser.add_argument("--list", action="store_true", help="print the names of the steps")
-    parser.add_argument("--keep-going", action="store_true", help="continue after a failure")
-    parser.add_argument("--verbose", action="store_true", help="print the log of each step when it ends")
-    options = parser.parse_intermixed_args()
-    names = [step.name for step in ALL]
-    if options.list:
-        print(*names, sep="\n")
-        sys.exit()
-    for name in options.steps:
-        if name not in names:
-            parser.error(f"no step is called {name}; scripts/test --list names them")
-
-    if options.rest:
-        options.steps += [step.name for step in REST]
-    options.steps = names if options.full else options.steps or [step.name for step in DEFAULT]
-    return options
 
 
 def report(job: Job, counts: Counts, verbose: bool) -> None:
@@ -80,6 +42,16 @@ def report(job: Job, counts: Counts, verbose: bool) -> None:
     sys.stdout.flush()
 
 
+def is_preparation(step: Step) -> bool:
+    return any(step.name == one.name for one in PREPARATION)
+
+
+def start(step: Step) -> Job:
+    arguments = ["scenarios", *(scenario.id for scenario in step.scenarios)] if step.scenarios else [step.name]
+    limit = number_from_environment("STEP_SECONDS", 3600 + SLOW_MARGIN * 60 * minutes(list(step.scenarios)))
+    return Job(step, ["scripts/testing/steps.sh", *arguments], limit)
+
+
 def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
     cores = number_from_environment("TEST_CORES", len(os.sched_getaffinity(0)))
     waiting = list(steps)
@@ -90,15 +62,14 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
             passed = {job.step.name for job, counts in results.items() if not counts.failed}
             while step := next_step(waiting, [job.demand() for job in running], passed, cores):
                 waiting.remove(step)
-                limit = number_from_environment("STEP_SECONDS", 86400 if options.full or step in SLOW else 3600)
-                running.append(Job(step, ["scripts/testing/steps.sh", step.name, *options.steps], limit))
+                running.append(start(step))
             if not running:
                 break
             time.sleep(0.1)
             for job in list(running):
                 if (counts := job.poll()) is not None:
                     running.remove(job)
-                    results[job] = Counts(failed=counts.failed) if job.step in PREPARATION else counts
+                    results[job] = Counts(failed=counts.failed) if is_preparation(job.step) else counts
                     report(job, counts, options.verbose)
     finally:
         for job in running:
@@ -110,29 +81,45 @@ def print_summary(steps: list[Step], results: dict[Job, Counts], started: float)
     for job in results:
         for line in skips(job.output()):
             print(line)
-    print(f"\n{'step':<18}{'start s':>9}{'elapsed s':>11}{'CPU s':>8}{'tests':>8}")
+    print(f"\n{'step':<32}{'start s':>9}{'elapsed s':>11}{'CPU s':>8}{'tests':>8}")
     for job in sorted(results, key=lambda job: -job.cpu_seconds):
-        print(f"{job.step.name:<18}{job.started - started:>9.0f}{job.seconds:>11.0f}{job.cpu_seconds:>8.0f}{sum(results[job]):>8}"
+        print(f"{job.step.name:<32}{job.started - started:>9.0f}{job.seconds:>11.0f}{job.cpu_seconds:>8.0f}{sum(results[job]):>8}"
               + ("  FAILED" if results[job].failed else ""))
-    print(f"{'total':<27}{time.monotonic() - started:>11.0f}{sum(job.cpu_seconds for job in results):>8.0f}\n")
+    print(f"{'total':<41}{time.monotonic() - started:>11.0f}{sum(job.cpu_seconds for job in results):>8.0f}\n")
     ended = {job.step for job in results}
     if unfinished := [step.name for step in steps if step not in ended]:
         print("not finished because of the failure:", *unfinished)
 
 
+def set_environment(options: argparse.Namespace) -> None:
+    """Tells steps.sh and the scenarios what the command line has chosen."""
+    is_optimized = options.full or options.slow
+    os.environ.setdefault("OXKEEPER_TEST_PROFILE", "quick" if is_optimized else "dev")
+    os.environ.setdefault("OXKEEPER_TEST_FEATURES", "vendored-openssl" if is_optimized else "")
+
+    if options.fresh_seeds:
+        seed = secrets.randbelow(10**9)
+        os.environ.update(dict.fromkeys(SEED_VARIABLES, str(seed)))
+        print("to repeat this run, set", *(f"{name}={seed}" for name in SEED_VARIABLES), file=sys.stderr)
+
+
 def main() -> int:
     options = parse_arguments()
-    if options.full:
-        os.environ.setdefault("OXKEEPER_TEST_PROFILE", "quick")
-        os.environ.setdefault("OXKEEPER_TEST_FEATURES", "vendored-openssl")
+    set_environment(options)
+    LOGS.mkdir(parents=True, exist_ok=True)
+    if options.list or options.list_slow or options.parts:
+        print_list(options, collect())
+        return 0
+
+    started = time.monotonic()
+    steps = with_preparation(choose(options, collect, has_server=bool(os.environ.get("SERVER_CMD"))))
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, lambda *_: sys.exit(130))
-    LOGS.mkdir(parents=True, exist_ok=True)
-    steps, started = with_preparation(options.steps), time.monotonic()
     with tempfile.NamedTemporaryFile(prefix="oxkeeper-ports.") as ports:
-        os.environ.update(TEST_PORTS_FILE=ports.name, KEEP_GOING=str(int(options.keep_going)))
+        os.environ.update(TEST_PORTS_FILE=ports.name, BUILDS_TESTS="1" if RUST_TESTS in steps else "")
         results = run(steps, options)
+
     print_summary(steps, results, started)
     counts = total(list(results.values()))
     print(counts)

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Recipes of Curator 5.9 (client 3.9.3) against the server under test. Arguments: names of single tests (default: all).
+# scenario: needs=java:curator load=0.2
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"
 begin curator 420

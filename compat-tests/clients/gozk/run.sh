@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # go-zookeeper's own integration tests, as published, each of which starts `zkServer.sh start-foreground zoo.cfg`: here the
 # server under test. Arguments: names of tests (default: all). Tests that are left out: deselected.txt.
+# scenario: needs=go minutes=6 slow="one of its tests takes four minutes on a debug build"
 . "$(dirname "$0")/../../lib/common.sh"
 VERSION=v1.0.4
 begin gozk 600
-[ -n "${SERVER_CMD:-}" ] || resolve zookeeper || give_up "the jars could not be resolved"
+! is_java_under_test || resolve zookeeper || give_up "the jars could not be resolved"
 export GOPATH="$CACHE/go" GOFLAGS="-modcacherw -buildvcs=false"
 MODULE="$(cd "$WORK" && go mod download -json "github.com/go-zookeeper/zk@$VERSION" 2>"$WORK/download.log" | sed -n 's/^\t"Dir": "\(.*\)",*$/\1/p')"
 [ -d "$MODULE" ] || give_up "the module could not be downloaded: $(tail -n 1 "$WORK/download.log")"
@@ -18,7 +19,7 @@ mkdir -p "$WORK/bin"
 cat >"$WORK/bin/zkServer.sh" <<ZKSERVER
 #!/usr/bin/env bash
 export SERVER_JVMFLAGS="-Dzookeeper.reactorThreads=$REACTORS \${SERVER_JVMFLAGS:-}"
-exec ${SERVER_CMD:-$LIB/java-server} "\$2"
+exec $SERVER_CMD "\$2"
 ZKSERVER
 chmod +x "$WORK/bin/zkServer.sh"
 export ZOOKEEPER_BIN_PATH="$WORK/bin" ZK_VERSION TMPDIR="$WORK"

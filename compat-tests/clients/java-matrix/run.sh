@@ -2,9 +2,11 @@
 # Every operation of the public Java client 3.9.7, and bare frames for the rest, against the server under test: the
 # transcript is compared with expected.txt, which the Java server answered. `run.sh --record` writes that anew.
 # Arguments: names of sections, whose transcript is then printed only.
+# scenario: needs=java load=0.3
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"
 HERE="$COMPAT/clients/java-matrix"
+[ "${1:-}" != --record ] || export SERVER_CMD="$LIB/java-server"
 begin java-matrix 300
 resolve zookeeper || give_up "the jars could not be resolved"
 compile zookeeper "$HERE" || give_up "the program does not compile"

@@ -2,11 +2,12 @@
 # kazoo's own test suite, as published, on a cluster of one server: `java ... QuorumPeerMain zoo.cfg`, which the suite calls,
 # is the server under test (lib/shim/java). Arguments: modules (default: all). Tests that are left out: deselected.txt. Tests that
 # race with themselves: thread_order.py.
+# scenario: needs=java,kazoo load=0.2
 . "$(dirname "$0")/../../lib/common.sh"
 begin kazoo 1500
 VENV="$CACHE/kazoo-venv"
 install_kazoo || give_up "kazoo could not be installed"
-[ -n "${SERVER_CMD:-}" ] || resolve zookeeper || give_up "the jars could not be resolved"
+! is_java_under_test || resolve zookeeper || give_up "the jars could not be resolved"
 export KAZOO_REPORT="$WORK/report.jsonl" KAZOO_DESELECT="$COMPAT/clients/kazoo/deselected.txt" PYTHONPATH="$COMPAT/clients/kazoo" PATH="$LIB/shim:$PATH" TMPDIR="$WORK"
 export ZOOKEEPER_VERSION="$ZK_VERSION" ZOOKEEPER_CLASSPATH=unused ZOOKEEPER_CLUSTER_SIZE=1
 unset KRB5_TEST_ENV ZOOKEEPER_JAAS_AUTH

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # How the original writes each of its records: src/wire/proto/testdata/schema.txt, which the test of proto/schema_tests.rs reads,
 # compared with what the classes of zookeeper-jute say. `run.sh --record` writes the file anew. No server is needed.
+# scenario: needs=java load=1
 . "$(dirname "$0")/../../lib/common.sh"
 begin schema 120
 resolve zookeeper || give_up "the jars could not be resolved"

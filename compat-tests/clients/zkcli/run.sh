@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # The shell of Apache ZooKeeper 3.9.7 (ZooKeeperMain, what zkCli.sh runs) against the server under test: transcripts,
 # normalized, compared with expected/*.txt, which the Java server answered. `run.sh --record` writes those anew.
+# scenario: needs=java load=0.6
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"
 HERE="$COMPAT/clients/zkcli"
+[ "${1:-}" != --record ] || export SERVER_CMD="$LIB/java-server"
 begin zkcli 180
 resolve zookeeper || give_up "the jars could not be resolved"
 compile zookeeper "$HERE" || give_up "CliDriver does not compile"

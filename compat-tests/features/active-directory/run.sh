@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Kerberos with tickets of Samba's Active Directory domain controller: large PACs, AES and RC4 keys, names in another case, and
 # KDCs from DNS. Everything runs in namespaces of its own, whose only name server is the domain controller.
+# scenario: needs=oxkeeper,root,java,ip,samba minutes=5 slow="installs Samba and provisions a domain"
 if [ -z "${IN_NAMESPACES:-}" ] && unshare --net --mount --uts true 2>/dev/null; then
     # shellcheck disable=SC1091
     (. "$(dirname "$0")/../../lib/common.sh" && resolve zookeeper) || exit 1
@@ -11,7 +12,6 @@ fi
 begin active-directory 900
 PATH="$PATH:/usr/sbin"
 [ -n "${IN_NAMESPACES:-}" ] || { skip active-directory "namespaces are not available"; exit; }
-[[ ${SERVER_CMD:-} == *\ server ]] || { skip active-directory "SERVER_CMD is not Oxkeeper"; exit; }
 for tool in samba samba-tool kinit ip; do command -v $tool >/dev/null || give_up "$tool is missing"; done
 OXKEEPER="${SERVER_CMD% server}" PASSWORD=Pa55-word-of-tests CONF="$WORK/dc/etc/smb.conf"
 

@@ -147,7 +147,7 @@ for method, path in [("HEAD", "/commands/ruok"), ("PUT", "/commands/ruok"), ("DE
 # On purpose: a Java null pointer is answered by 405.
 for method, path, headers in [("POST", "/commands/ruok", ()), ("GET", "/commands/restore", [("Authorization", "digest super:secret")])]:
     left, right = (side.ask(method, path, headers)[0] for side in (java, ours))
-    check(f"{method}{path}", (500, 405) if os.environ.get("SERVER_CMD") else (500, 500), (left, right))
+    check(f"{method}{path}", (500, 500) if os.environ["SERVER_CMD"].endswith("/java-server") else (500, 405), (left, right))
 for header in [None, "world anyone", "nope x", "digest", "digest a b", "digest  a", "digest a:b", "ip", "x509", "", "digest super:secret"]:
     headers = [] if header is None else [("Authorization", header)]
     left, right = (json_of(side, "GET", "/commands/snapshot?streaming=false", headers) for side in (java, ours))

@@ -2,10 +2,11 @@
 # The admin server of Java and the one under test, side by side: the same data, the same requests, status codes and
 # documents compared; what differs by nature (times, ids, sizes, readings) by its kind alone. At last each takes the
 # other's snapshot. Differences on purpose stand in compare.py.
+# scenario: needs=java load=0.6
 . "$(dirname "$0")/../../lib/common.sh"
 begin admin 120
 resolve zookeeper || give_up "Java's server cannot be had"
-CANDIDATE="${SERVER_CMD:-$LIB/java-server}"
+CANDIDATE="$SERVER_CMD"
 read -r JAVA_ADMIN OUR_ADMIN < <(free_ports 2 | awk '{print $1, $1 + 1}')
 lines() { # PORT
     printf '%s\n' admin.enableServer=true "admin.serverPort=$1" admin.serverAddress=127.0.0.1 \

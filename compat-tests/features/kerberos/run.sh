@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Kerberos for clients: a KDC of our own, Java's server and the one under test side by side. Java's client and kazoo (which wants a proof
 # of the server too) come to both with the same tickets, and must be the same somebody.
+# scenario: needs=java,kdc load=0.6
 . "$(dirname "$0")/../../lib/common.sh"
 begin kerberos 480
 PATH="$PATH:/usr/sbin"
@@ -77,7 +78,7 @@ for setting in plain short other strict; do
         mkdir -p "$folder"
         printf '%s\n' "dataDir=$folder/data" "clientPort=$PORT" admin.enableServer=false "reactorThreads=$REACTORS" \
             authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider >"$folder/zoo.cfg"
-        command="${SERVER_CMD:-$LIB/java-server}"
+        command="$SERVER_CMD"
         [ $side = ours ] || command="$LIB/java-server"
         # shellcheck disable=SC2086
         SERVER_JVMFLAGS="-Djava.security.auth.login.config=$WORK/$setting.jaas -Djava.security.krb5.conf=$KRB5_CONFIG ${SETTING[$setting]}" \
@@ -111,14 +112,14 @@ done
 who bob "${PORT_OF[java-strict]}" zookeeper >"$WORK/up" # waits until that server is there
 theirs="$(who kazoo "${PORT_OF[java-strict]}" zookeeper root | grep '^sasl: ')"
 found="$(who kazoo "${PORT_OF[ours-strict]}" zookeeper root | grep '^sasl: ')"
-if [ -z "$found$theirs" ] && { [ -z "${SERVER_CMD:-}" ] || grep -q "authorization id differs" "$WORK/ours-strict/server.log"; }; then
+if [ -z "$found$theirs" ] && { is_java_under_test || grep -q "authorization id differs" "$WORK/ours-strict/server.log"; }; then
     pass kerberos/wish
 else
     fail kerberos/wish "is '$found' here, and '$theirs' to Java's server"
 fi
 
 # The commands of Oxkeeper log in to both servers: with a keytab, with a ticket cache, over UDP, and from a trusted realm.
-[[ ${SERVER_CMD:-} == *\ server ]] || exit
+! is_java_under_test || exit
 {
     kadmin.local -q "addprinc -pw trust krbtgt/EXAMPLE.COM@OTHER.COM"
     kdb5_util create -s -r OTHER.COM -P secret

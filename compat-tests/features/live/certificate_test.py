@@ -6,6 +6,7 @@ import hashlib
 import re
 import subprocess
 
+import pytest
 from harness.aio import until
 from harness.programs import ROOT, Program, java, under_test
 
@@ -13,6 +14,8 @@ from .reload_test import MODULE
 from .scenario import Scenario, configure, replace
 
 NETTY = ["-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty", "-Dzookeeper.fips-mode=false"]
+
+pytestmark = [pytest.mark.oxkeeper, pytest.mark.needs("openssl")]
 
 
 class Certificates(Scenario):
@@ -95,6 +98,7 @@ class Certificates(Scenario):
         self.assertIn("reloaded the TLS stores", await self.run_tool(*reload))
         self.assertIn("nothing has changed", await self.run_tool(*reload))
 
+    @pytest.mark.java
     async def test_java_members_are_asked_too(self) -> None:
         await self.start_with_tls([under_test(), java(), java()])
         await self.refuse_mistakes()
@@ -136,6 +140,7 @@ class Certificates(Scenario):
         await self.ask("status", "--wait", "--timeout", 60)
         await self.run_tool("cli", "-q", "setAcl", "/", "sasl:admin:cdrwa,sasl:app:cr")
 
+    @pytest.mark.java("curator")
     async def test_the_secured_example_gets_a_new_limit_password_and_ca_under_curator(self) -> None:
         old, new = self.certify("old"), self.certify("new")
         replace(self.directory / "ca.pem", old)

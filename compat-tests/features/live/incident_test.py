@@ -19,7 +19,12 @@ AUTH, AUTH_XID = 100, -4
 SECURED = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest", "4lw.commands.whitelist": "srvr",
            "DigestAuthenticationProvider.superDigest": "super:lK75jTNcA+U9vtVEw5vB51mj/w4="}
 
+pytestmark = pytest.mark.oxkeeper
 
+
+@pytest.mark.root
+@pytest.mark.java
+@pytest.mark.needs("ip")
 @pytest.mark.parametrize("name", ["frozen_member", "cut_off_member", "java_member", "stranger", "trial_observer", "own_host"])
 def test_on_separate_hosts(name: str) -> None:
     if obstacle := network.obstacle():
@@ -73,7 +78,7 @@ class Incidents(Scenario):
         await self.members[1].stop(signal.SIGTERM)
         await self.ask("session", "--pid", self.members[1].pid, code=2)
 
-    @pytest.mark.skipif(os.geteuid() != 0, reason="acting as another user needs root")
+    @pytest.mark.root
     async def test_the_local_socket_serves_no_other_user(self) -> None:
         await self.start([under_test()])
         with socket.socket(socket.AF_UNIX) as caller:

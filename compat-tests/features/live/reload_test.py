@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 from time import monotonic
 
+import pytest
 from harness.aio import until
 from harness.connection import Connection, four_letter_word
 from harness.programs import Program, under_test
@@ -14,6 +15,8 @@ from harness.wire import ZkError
 from .scenario import Scenario, configure, replace
 
 MODULE = "org.apache.zookeeper.server.auth.DigestLoginModule required"
+
+pytestmark = pytest.mark.oxkeeper
 
 
 def usage(pid: int) -> dict[str, int]:
@@ -145,6 +148,7 @@ class Reload(Scenario):
         self.members[3].start()
         await self.ensemble.settle()
 
+    @pytest.mark.slow(reason="reloads a thousand times", minutes=3)
     async def test_a_thousand_reloads_under_load_leak_nothing_and_are_atomic(self) -> None:
         jaas = self.directory / "jaas.conf"
         good_jaas = f'Server {{ {MODULE} user_app="secret"; }};'

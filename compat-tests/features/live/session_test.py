@@ -5,6 +5,7 @@ import dataclasses
 import signal
 from time import monotonic
 
+import pytest
 from harness.connection import Connection
 from harness.programs import java, under_test
 from harness.session import LIBRARIES, Session
@@ -13,6 +14,8 @@ from harness.wire import ZkError
 from .scenario import Scenario
 
 EPHEMERAL_SEQUENTIAL = 3
+
+pytestmark = pytest.mark.oxkeeper
 
 
 class Sessions(Scenario):
@@ -47,6 +50,7 @@ class Sessions(Scenario):
         self.assertRegex(self.members[3].log.read_text(), "running an admin command.*expire_session.*caller=.*127.0.0.1")
         await self.ask("session", "expire", "0x1234", code=1)
 
+    @pytest.mark.java
     async def test_beside_a_java_leader(self) -> None:
         await self.start([under_test(), under_test(), java()])
         on_java = await self.connect(3)
@@ -109,6 +113,8 @@ class Sessions(Scenario):
         self.assertEqual(len((await self.ask("rebalance", "--drain", 1))["moves"]), 8)
         self.assertFalse(any(session.expired_at for session in mobile + pinned))
 
+    @pytest.mark.java("curator")
+    @pytest.mark.slow(reason="900 Java sessions need the whole machine", minutes=3)
     async def test_rebalance_spreads_900_java_sessions_after_a_rolling_restart(self) -> None:
         await self.start()
         counts = await self.crowd(["-Dzookeeper.sasl.client=false"], "idle", 900, self.ensemble.connect_string())

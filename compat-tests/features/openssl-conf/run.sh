@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # The system's openssl.cnf has no effect on the server, and a file that OPENSSL_CONF names has.
+# scenario: needs=oxkeeper,openssl
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 begin openssl-conf 120
-[[ ${SERVER_CMD:-} == *oxkeeper\ server ]] || { skip openssl-conf "SERVER_CMD is not 'oxkeeper server'"; exit; }
 cd "$WORK" || exit 1
 unset OPENSSL_CONF
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout key.pem -out trust.pem 2>openssl.log || give_up "$(tail -n 1 openssl.log)"

@@ -19,7 +19,7 @@ from harness.wire import text as framed
 FOLDER, CLASSPATH = sys.argv[1:3]
 KEYS = f"{FOLDER}/keys"
 # Java against itself has no differences on purpose.
-IS_JAVA = not os.environ.get("SERVER_CMD") or os.environ["SERVER_CMD"].endswith("java-server")
+IS_JAVA = os.environ["SERVER_CMD"].endswith("java-server")
 CHALLENGE = (0, 0, 'realm="zk-sasl-md5",nonce="",charset=utf-8,algorithm=md5-sess')
 FELL = "Java falls over the empty name and hangs up without a word"
 # What the server under test answers instead, and why.

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # TLS and SASL for clients: Java's server and the one under test, side by side, in four settings each; the same clients come to
 # both, and must fare the same. What differs on purpose stands in compare.py.
+# scenario: needs=java,openssl load=1
 . "$(dirname "$0")/../../lib/common.sh"
 begin tls 480
 for tool in openssl keytool; do command -v $tool >/dev/null || give_up "$tool is missing"; done
 resolve zookeeper || give_up "Java's server cannot be had"
-CANDIDATE="${SERVER_CMD:-$LIB/java-server}"
+CANDIDATE="$SERVER_CMD"
 K="$WORK/keys"
 mkdir -p "$K" && cd "$K" || give_up "no scratch folder"
 

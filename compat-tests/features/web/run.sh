@@ -3,12 +3,12 @@
 # pictures are taken for human eyes:
 #   run.sh [FOLDER]      pictures go to FOLDER (default target/web)
 # Installs chromium and its driver by apt when they are missing; where that fails, it is skipped.
+# scenario: needs=oxkeeper,chromium load=1
 . "$(dirname "$0")/../../lib/common.sh"
 begin web 240
 PICTURES="${1:-$ROOT/target/web}"
 [[ "$PICTURES" == /* ]] || PICTURES="$PWD/$PICTURES"
 mkdir -p "$PICTURES"
-[ -n "${SERVER_CMD:-}" ] || give_up "SERVER_CMD must be the server whose page is tested"
 if ! command -v chromium >/dev/null || ! command -v chromedriver >/dev/null; then
     note "installing chromium"
     SUDO=""; [ "$(id -u)" = 0 ] || SUDO=sudo

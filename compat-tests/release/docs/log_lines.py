@@ -4,6 +4,7 @@
 The fragments are the code spans in the first column of the tables under "By log line". Each must occur in a string literal
 outside the tests. A fragment cannot span a value that the message fills in.
 """
+# scenario: name=docs load=0.2
 
 import re
 import sys

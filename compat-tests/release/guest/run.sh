@@ -4,6 +4,7 @@
 #
 #   GUEST_OLD_PROGRAM     the program for the 1.1.0 package (default: compiled from Git)
 #   GUEST_ARM64_PROGRAM   tests this program in an arm64 guest, which has no Java server and no 1.1.0 package
+# scenario: needs=oxkeeper,root,java,git,perl,qemu minutes=40 slow="emulates a machine without KVM, and compiles an earlier release"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 HERE="$COMPAT/release/guest" OLD_RELEASE=487540e POWER_CUTS=2
@@ -35,7 +36,7 @@ package() {
 
 package_old_release() {
     local program
-    program="${GUEST_OLD_PROGRAM:-$(RELEASE=$OLD_RELEASE "$COMPAT/stress/partial/programs.sh" release)}" &&
+    program="${GUEST_OLD_PROGRAM:-$("$COMPAT/stress/partial/programs.sh" "release-$OLD_RELEASE")}" &&
         mkdir "$WORK/source" && git -C "$ROOT" archive $OLD_RELEASE | tar -xC "$WORK/source" &&
         package "$WORK/source" "${program% server}" old
 }

@@ -4,6 +4,7 @@
     compat-tests/release/interface/check.py PROGRAM             checks
     compat-tests/release/interface/check.py PROGRAM --record    adds the program's new names to names.txt; never removes one
 """
+# scenario: name=interface args=$OXKEEPER needs=oxkeeper load=0.2 smoke
 
 import argparse
 import sys

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # check.sh [CARGO ARGUMENTS]: type-checks the library and the program for aarch64-apple-darwin on Linux.
 # It compiles no C library, links nothing and runs nothing: that needs Apple's SDK and a Mac.
+# scenario: name=macos needs=rust minutes=6 slow="downloads a second Rust toolchain, and checks all dependencies with it"
 # shellcheck source=/dev/null
 set -euo pipefail
 cd "$(dirname "$0")/../../.."

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Runs lintian on the deb and rpmlint on the RPM. conf/debian/lintian-overrides and conf/rpm/rpmlint.toml have the exceptions.
+# scenario: name=package-lint needs=oxkeeper,package_linters minutes=8 slow="builds the deb and the RPM, and installs their linters"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 begin package-lint 1800

@@ -4,6 +4,11 @@
 #   CAMPAIGN_PROFILE   the Cargo profile of both (default quick)
 #   CAMPAIGN_PROGRAM   the compiled example `campaign`; with it, nothing is built here
 #   CAMPAIGN_NO_JAVA=1 leaves Java out of kill9
+# scenario: name=kill9 args="kill9 --rounds 10 --java-every 5" needs=examples,java,cc load=1
+# scenario: name=campaign-kill9 args="kill9" needs=examples,java,cc minutes=12 slow="kills the server 200 times"
+# scenario: name=campaign-handover args="handover --rounds 10" needs=examples,java,cc minutes=3 slow="starts a JVM in every round"
+# scenario: name=campaign-powercut args="powercut --rounds 50" needs=root,examples,cc,strace,file_systems minutes=12 slow="cuts the power 100 times"
+# scenario: name=campaign-diskfull args="diskfull" needs=root,examples,cc,strace,file_systems minutes=3 slow="fills disks under full load"
 . "$(dirname "$0")/../../lib/common.sh"
 mode="$1"; shift
 passed=0 failed=0 skipped=0

@@ -241,7 +241,6 @@ def disagreement(kinds):
         return line[-200:]
 
 
-pytestmark = pytest.mark.skipif("oxkeeper" not in " ".join(programs.under_test().command),
-                                reason="Java's election port reads one connection at a time")
+pytestmark = pytest.mark.skipif(programs.is_java_under_test(), reason="Java's election port reads one connection at a time")
 CASES = [strangers, wrong_myid, somebody_elses_myid, two_with_one_id, disagreement]
 test = scenarios([(case.__name__.replace("_", "-"), case, OX3) for case in CASES])

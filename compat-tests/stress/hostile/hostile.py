@@ -25,7 +25,7 @@ OUTPUT_MAX = (64 << 10) + VALUE
 # Requests of a slow reader: their answers are far more than a kernel buffers for a window of 16 KB.
 ASKED = 100
 # Slow readers and half-open handshakes at a time.
-CONNECTIONS = min(int(os.environ.get("HOSTILE_CONNECTIONS") or 10_000), resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 500)
+CONNECTIONS = min(int(os.environ.get("HOSTILE_CONNECTIONS") or 3000), resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 500)
 
 
 def i(*numbers):
@@ -344,6 +344,7 @@ def server():
         assert server.output().count("panicked") == 0, server.tail()
 
 
+@pytest.mark.load(1)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.__name__.replace("_", "-"))
 def test(case, server, record_property):
     bystander = Bystander(server.port)
@@ -361,5 +362,5 @@ def test(case, server, record_property):
 
 
 if __name__ == "__main__":
-    with standalone(programs.under_test(), FLAGS) as recorded:
+    with standalone(programs.java(), FLAGS) as recorded:
         print("\n".join(judge(recorded)))

@@ -4,7 +4,6 @@ A row fails if Oxkeeper breaks a promise, or does more harm than Java in one of 
 """
 
 import argparse
-import os
 import re
 import shutil
 import subprocess
@@ -70,8 +69,6 @@ def parse_options() -> argparse.Namespace:
     options.names = [name for name in (QUICK if options.quick else ROWS) if options.pattern.search(name)]
     if not options.names:
         parser.error("no row matches; --list prints their names")
-    if not (options.list or options.only == "java" or os.environ.get("SERVER_CMD")):
-        parser.error('set SERVER_CMD, for example to "target/debug/oxkeeper server"')
     return options
 
 

@@ -12,7 +12,7 @@ write p50    the median latency of the slowest writer; inf if none of its writes
 closed       connections that either side closed
 
 The row "idle" has no failure. It shows each member's CPU time with sessions that ping every 10 s, beside the server "release":
-RELEASE_PROGRAM, or 23a6941 built from git with the profile quick. Compare programs of the same profile.
+RELEASE_PROGRAM, or the last release built from Git with the profile quick. Compare programs of the same profile.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 """Kafka and Curator through partial failures, a rolling upgrade, and saturating load. Needs root.
 
   FAILURE_SECONDS     the time of each failure (default 30; 60 for slow-link)
-  RELEASE_PROGRAM     a release, for rolling-upgrade (default: the commit RELEASE or 23a6941, built from git)
+  RELEASE_PROGRAM     the program for upgrade-from-release (default: the last release, built from Git)
   SATURATION_MINUTES  the time of the saturating load (default 20)
   COMPILER            a shell command that is repeated beside that load (default: a clean build of this package; empty: none)
 """
@@ -23,7 +23,7 @@ from harness.admin import move_leader
 from harness.client import Client, mode, word
 from harness.ensemble import OX3, Kinds
 from harness.load import check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import OLDER_RELEASE, needs_of, scenarios
 from harness.server import wait_for
 from systems.flow import Flow
 
@@ -105,12 +105,12 @@ def freeze_until_replaced(cluster: Cluster, leader: int) -> None:
     cluster.settle()
 
 
-def rolling_upgrade(kinds: Kinds) -> str:
+def rolling_upgrade(release: str, kinds: Kinds) -> str:
     """From the release and back. In each of the four mixed states, a member of each kind leads and is then frozen."""
-    with Cluster(dict.fromkeys(kinds, "release"), extra=ADMIN) as cluster:
+    with Cluster(dict.fromkeys(kinds, release), extra=ADMIN) as cluster:
         writers = [Creator(cluster, n) for n in kinds]
         sessions = [*writers, *(Session(cluster, n, 30) for n in kinds)]
-        for kind, n in itertools.product(("ox", "release"), kinds):
+        for kind, n in itertools.product(("ox", release), kinds):
             cluster.kill(n, signal.SIGTERM)
             cluster.kinds[n] = kind
             cluster.start(n)
@@ -168,12 +168,19 @@ def saturation(kinds: Kinds) -> str:
         return f"{operations} operations in {seconds:g} s, no election, no connection closed"
 
 
-# Each scenario, and the program that must be installed before its sandbox cuts off the network.
+def slow(minutes: float) -> pytest.MarkDecorator:
+    return pytest.mark.slow(reason="each failure or load lasts 30 s or more, and other tests would disturb its timeouts", minutes=minutes)
+
+
+# The first release is left out, as its members cannot hand over the leadership.
+OLDER = [f"release-{commit}" for commit in programs.releases()[1:-1]]
+# Each scenario, the program that must be installed before its sandbox cuts off the network, and its markers.
 CHECKS = {
-    "kafka": (kafka, "kafka"),
-    "rolling-upgrade": (rolling_upgrade, "release"),
-    **{f"curator-{name}": (partial(curator, failure), "curator") for name, failure in FAILURES.items()},
-    "saturation": (saturation, "ox"),
+    "kafka": (kafka, "kafka", [pytest.mark.java("kafka"), slow(10)]),
+    "upgrade-from-release": (partial(rolling_upgrade, "release"), "release", [*needs_of("release"), pytest.mark.load(1)]),
+    **{f"upgrade-from-{kind}": (partial(rolling_upgrade, kind), kind, [*needs_of(kind), OLDER_RELEASE]) for kind in OLDER},
+    **{f"curator-{name}": (partial(curator, one), "curator", [pytest.mark.java("curator"), slow(1.5)]) for name, one in FAILURES.items()},
+    "saturation": (saturation, "ox", [pytest.mark.needs("rust"), slow(22)]),
 }
 
 
@@ -186,8 +193,8 @@ def in_sandbox(name: str) -> str:
 
 
 # The variables set the duration.
-pytestmark = pytest.mark.timeout(0)
-test = scenarios([(name, in_sandbox, name) for name in CHECKS])
+pytestmark = [pytest.mark.timeout(0), pytest.mark.root, pytest.mark.needs("nftables", "cc")]
+test = scenarios([(name, in_sandbox, name, *marks) for name, (_, _, marks) in CHECKS.items()])
 
 if __name__ == "__main__":
     sandbox.enter()

@@ -3,8 +3,26 @@
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 set -eo pipefail
-RELEASE="${RELEASE:-23a6941}"
 here="$COMPAT/stress/partial"
+
+# build_release COMMIT PROFILE PROGRAM
+build_release() {
+    local tree="${3%/*}/source" output="${2/#dev/debug}"
+    git -C "$ROOT" cat-file -e "$1^{commit}" || { echo "the release $1 is built from Git: run git fetch --unshallow"; return 1; }
+    rm -rf "$tree"
+    mkdir -p "$tree/target/$output"
+    git -C "$ROOT" archive "$1" | tar -x -C "$tree"
+
+    # Cargo then compiles only the dependencies that have changed since. A shared directory would mix up the two packages.
+    if [ -d "$TARGET/$output/.fingerprint" ]; then
+        tar -C "$TARGET/$output" -cf - --format=posix --exclude='*oxkeeper*' --exclude='integration-*' --ignore-failed-read .fingerprint build deps |
+            tar -C "$tree/target/$output" -xf - || true
+    fi
+    (cd "$tree" && CARGO_INCREMENTAL=0 OXKEEPER_REVISION="$1" cargo build --locked --profile "$2" --bin oxkeeper --target-dir target)
+    mv "$tree/target/$output/oxkeeper" "$3"
+    rm -rf "$tree"
+}
+
 exec 7>"$CACHE/partial-$1.lock"
 flock 7
 case "$1" in
@@ -64,13 +82,12 @@ case "$1" in
         fi
         echo "$CACHE/etcd/usr/bin/etcd" ;;
     release)
-        [ -z "${RELEASE_PROGRAM:-}" ] || { program="$(realpath -e "$RELEASE_PROGRAM")"; echo "$program server"; exit; }
-        tree="$CACHE/release-$RELEASE"
-        if [ ! -x "$tree/target/quick/oxkeeper" ]; then
-            mkdir -p "$tree"
-            git -C "$ROOT" archive "$RELEASE" | tar -x -C "$tree"
-            (cd "$tree" && OXKEEPER_REVISION="$RELEASE" cargo build --locked --profile quick --bin oxkeeper --target-dir target) >&2
-        fi
-        echo "$tree/target/quick/oxkeeper server" ;;
+        if [ -n "${RELEASE_PROGRAM:-}" ]; then program="$(realpath -e "$RELEASE_PROGRAM")"; echo "$program server"; exit; fi
+        exec "$0" "release-$(tail -n 1 "$COMPAT/release/releases.txt" | cut -c1-7)" ;;
+    release-*)
+        profile="${OXKEEPER_TEST_PROFILE:-quick}"
+        program="$CACHE/$1-$profile/oxkeeper"
+        [ -x "$program" ] || build_release "${1#release-}" "$profile" "$program" >&2
+        echo "$program server" ;;
     *) echo "no program is called $1" >&2; exit 2 ;;
 esac

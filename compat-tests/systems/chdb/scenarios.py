@@ -10,6 +10,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
 from harness import programs
 from harness.admin import move_leader, with_admin_servers
 from harness.client import Client, ZkError, word
@@ -268,6 +269,11 @@ def history(kinds):
     return f"{len(lines)} changes add up to the tree"
 
 
+pytestmark = [
+    pytest.mark.oxkeeper,
+    pytest.mark.java,
+    pytest.mark.slow(reason="downloads the current ClickHouse, whose version is not pinned", minutes=2),
+]
 test = scenarios([
     ("same-as-java", same_as_java, OX3),
     ("java-leads", java_leads, {1: "ox", 2: "java", 3: "ox"}),

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # ClickHouse 18.16, which has a client of its own for ZooKeeper, in C++, against the server under test: two servers with a
 # replicated table, and DDL on the cluster. The steps are in cluster.py. The program is Debian's; where it cannot be had, it is skipped.
+# scenario: minutes=3 slow="downloads ClickHouse, and runs two of its servers"
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"
 begin clickhouse 240

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Hadoop 3.4 (its client is ZooKeeper 3.8.4) against the server under test: HDFS with two name nodes and automatic fail-over,
 # YARN with two resource managers that keep their state in ZooKeeper, shared delegation tokens. The steps are in HadoopSteps.java.
+# scenario: needs=java:hadoop,openssl minutes=6 slow="runs HDFS and YARN, whose JVMs need the whole machine"
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"
 begin hadoop 600

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # HBase 2.6 (its client is ZooKeeper 3.8.4) against the server under test: two masters and two region servers on the local
 # file system, fail-over of both kinds. The steps are in HBaseSteps.java.
+# scenario: needs=java:hbase minutes=6 slow="runs four HBase servers, whose JVMs need the whole machine"
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"
 begin hbase 600

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Kafka 3.9 in ZooKeeper mode (its client is ZooKeeper 3.8.4) against the server under test: two brokers, 10,000 messages,
 # administration of every kind, the controller killed and stopped. The steps are in KafkaSteps.java.
+# scenario: needs=java:kafka minutes=5 slow="runs two Kafka brokers, whose JVMs need the whole machine"
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"
 . "$COMPAT/systems/kafka/brokers.sh"

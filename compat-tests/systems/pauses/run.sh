@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Kafka, a Curator lock and ClickHouse through LEADER_PAUSES (default 20) pauses of the leader. pauses.py has the checks.
+# scenario: needs=java:curator:kafka minutes=8 slow="runs Kafka and ClickHouse through twenty leader pauses"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 pauses="${LEADER_PAUSES:-20}"

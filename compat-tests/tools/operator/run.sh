@@ -4,6 +4,7 @@
 #   ZK_BIN=DIR run.sh            tries the scripts of DIR instead
 #   ZK_BIN=DIR run.sh --record   writes the expectations anew; DIR is bin of a release of Apache's
 # What differs on purpose is left out on both sides: see `normal`.
+# scenario: needs=oxkeeper load=0.2
 . "$(dirname "$0")/../../lib/common.sh"
 HERE="$COMPAT/tools/operator"
 begin operator 150

@@ -2,6 +2,8 @@
 # `oxkeeper cli` against the transcripts of ../../clients/zkcli, which Java's ZooKeeperMain has answered: the same scripts, the same
 # normalization, not a word of its own. The server is the one under test; OXKEEPER is the shell (default: the program of
 # SERVER_CMD), so that the shell can also be tried on Java's server.
+# It runs alone, because it measures how long a command takes.
+# scenario: needs=oxkeeper load=all
 . "$(dirname "$0")/../../lib/common.sh"
 . "$LIB/server.sh"
 HERE="$COMPAT/tools/oxcli" ZKCLI="$COMPAT/clients/zkcli"
