@@ -349,7 +349,7 @@ def clone(servers: Deployment, source: Sequence[int], target: Sequence[int], is_
     servers.configure(target)
     servers.start_in_order(*target)
     if is_reconfigured:
-        servers.end_stop("Start data that", "exit", *target)
+        servers.end_stop("Change the voters", "exit", *target)
 
 
 def new_addresses(servers: Deployment) -> None:
