@@ -1,6 +1,7 @@
 //! Tells the program which revision it was built from, and when: operators' tools read both from `srvr`.
 //! `OXKEEPER_REVISION` and `SOURCE_DATE_EPOCH` decide where they are set, so that a release can be built again.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -22,10 +23,41 @@ fn main() {
     println!("cargo:rustc-env=OXKEEPER_BUILT_ON={} UTC", minute(seconds()));
 }
 
+/// The commit that is checked out. Cargo runs this script again, and so compiles the library again, when it changes.
 fn git_revision() -> Option<String> {
-    let output = Command::new("git").args(["rev-parse", "HEAD"]).output().ok()?;
-    let revision = String::from_utf8(output.stdout).ok()?.trim().to_owned();
-    (output.status.success() && !revision.is_empty()).then_some(revision)
+    // An unpacked crate may lie inside an unrelated repository.
+    if !Path::new(".git").exists() {
+        return None;
+    }
+
+    for path in paths_that_follow_head()? {
+        println!("cargo:rerun-if-changed={}", path.display());
+    }
+    git(&["rev-parse", "HEAD"])
+}
+
+/// Every path must exist, because Cargo takes a missing one as changed in each build.
+fn paths_that_follow_head() -> Option<Vec<PathBuf>> {
+    // These two differ in a linked worktree.
+    let own = PathBuf::from(git(&["rev-parse", "--git-dir"])?);
+    let common = PathBuf::from(git(&["rev-parse", "--git-common-dir"])?);
+    if common.join("reftable").exists() {
+        return Some(vec![own.join("reftable"), common.join("reftable")]);
+    }
+
+    let mut paths = vec![own.join("HEAD")];
+    if let Some(branch) = git(&["symbolic-ref", "HEAD"]) {
+        // A packed branch has no file until it moves. The last choice also changes with every other branch.
+        let choices = [common.join(&branch), common.join("logs").join(&branch), common.join("refs/heads")];
+        paths.extend(choices.into_iter().find(|path| path.exists()));
+    }
+    Some(paths)
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    let line = String::from_utf8(output.stdout).ok()?.trim().to_owned();
+    (output.status.success() && !line.is_empty()).then_some(line)
 }
 
 fn seconds() -> u64 {
