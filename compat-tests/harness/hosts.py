@@ -9,6 +9,9 @@ import shutil
 import subprocess
 import time
 from collections.abc import Iterable
+from pathlib import Path
+
+INSTALL_PACKAGES = Path(__file__).resolve().parents[2] / "scripts/install-packages"
 
 
 def run(*words: str, check: bool = True) -> str:
@@ -19,19 +22,16 @@ def run(*words: str, check: bool = True) -> str:
 
 
 def obstacle() -> str:
-    """Installs the tools for hosts and disks. Returns the reason why this machine cannot have them, if there is one."""
+    """Returns the reason why this machine cannot have hosts and disks, if there is one. Installs their tools if asked to."""
     if os.geteuid() != 0:
         return "network namespaces need root"
 
     packages = {"nsenter": "util-linux", "ip": "iproute2", "nft": "nftables", "mkfs.ext4": "e2fsprogs", "mkfs.xfs": "xfsprogs", "xfs_io": "xfsprogs"}
     lacking = sorted({package for tool, package in packages.items() if not shutil.which(tool)})
     if lacking:
-        # Another scenario may be installing them too.
-        install = ["apt-get", "-o", "DPkg::Lock::Timeout=300", "install", "-y", "-q", "--no-install-recommends"]
-        subprocess.run([*install, *lacking], capture_output=True, check=False)
-        lacking = sorted({package for tool, package in packages.items() if not shutil.which(tool)})
-    if lacking:
-        return f"missing packages: {', '.join(lacking)}"
+        done = subprocess.run([INSTALL_PACKAGES, *lacking], capture_output=True, text=True, check=False)
+        if done.returncode:
+            return " ".join(done.stderr.split()) or f"missing packages: {', '.join(lacking)}"
 
     name = f"oxf-try-{os.getpid()}"
     try:

@@ -10,6 +10,7 @@
 HERE="$COMPAT/release/guest" OLD_RELEASE=487540e POWER_CUTS=2
 begin guest 5400
 [[ $(id -u) = 0 && $(uname -m) = x86_64 ]] || { skip guest "needs root on x86_64"; exit; }
+grep -qx ID=debian /etc/os-release || { skip guest "needs Debian, whose kernel and ZooKeeper packages the guest uses"; exit; }
 PROGRAM="${OXKEEPER:-${SERVER_CMD%% *}}"
 
 mapfile -t KNOWN < <(sed -n 's/^check_\(.*\)() {$/\1/p' "$HERE/checks.sh"; echo power_cuts)

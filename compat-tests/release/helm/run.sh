@@ -8,10 +8,9 @@ begin helm 1200
 cd "$ROOT" || exit 1
 # shellcheck source=/dev/null
 . scripts/tools.sh
-CHART=docker/helm/oxkeeper VENV="$CACHE/image-venv"
+CHART=docker/helm/oxkeeper
 HELM="$(helm_program)" || give_up "there is no helm"
-[ -x "$VENV/bin/kubernetes-validate" ] || { python3 -m venv "$VENV" && "$VENV/bin/pip" install -q kubernetes-validate==1.37.0; } ||
-    give_up "cannot install kubernetes-validate"
+VENV="$(kubernetes_validate)" || give_up "cannot install kubernetes-validate"
 
 # check NAME COMMAND...
 check() {

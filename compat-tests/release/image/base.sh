@@ -5,8 +5,7 @@ debian_tools() {
     local tool
     for tool in "$@"; do
         command -v "$tool" >/dev/null && continue
-        note "installing $*"
-        { apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$@"; } >"$WORK/apt.log" 2>&1 && return
+        "$ROOT/scripts/install-packages" "$@" >"$WORK/apt.log" 2>&1 && return
         tail -n 1 "$WORK/apt.log" >"$WORK/why"
         return 1
     done
@@ -17,7 +16,8 @@ debian_tools() {
 debian_base() {
     local release mirror
     release="$(. /etc/os-release && echo "$VERSION_CODENAME")"
-    mirror="$(grep -rhoE 'https?://[^ ]+/debian/?( |$)' /etc/apt/sources.list /etc/apt/sources.list.d 2>/dev/null | head -n 1 | tr -d ' ')"
+    # The distribution's own repository: those of other vendors have the same release names. Without one, debootstrap has a default.
+    mirror="$(. /etc/os-release && apt-get indextargets --format '$(REPO_URI)' "Origin: ${ID^}" "Release: $release" | grep -m 1 '^http')"
     BASE="$CACHE/image-base-$release"
     (
         flock 9

@@ -183,14 +183,10 @@ said="$(inside java -version 2>&1)"
 . "$HERE/start.sh"
 
 # 3. Manifests.
-if [ ! -x "$CACHE/image-venv/bin/kubernetes-validate" ]; then
-    note "installing kubernetes-validate, which brings the schemas"
-    python3 -m venv "$CACHE/image-venv" && "$CACHE/image-venv/bin/pip" install -q --no-compile 'kubernetes-validate==1.37.0' >"$WORK/pip.log" 2>&1
-fi
-if [ -x "$CACHE/image-venv/bin/kubernetes-validate" ]; then
-    "$CACHE/image-venv/bin/python" "$CACHE/image-venv/bin/kubernetes-validate" --strict "$DOCKER"/kubernetes/*.yaml >"$WORK/k8s.log" 2>&1 &&
+if venv="$(. "$ROOT/scripts/tools.sh" && kubernetes_validate 2>"$WORK/pip.log")"; then
+    "$venv/bin/python" "$venv/bin/kubernetes-validate" --strict "$DOCKER"/kubernetes/*.yaml >"$WORK/k8s.log" 2>&1 &&
         pass image/kubernetes || { tail -20 "$WORK/k8s.log" >&2; fail image/kubernetes "see above"; }
-    "$CACHE/image-venv/bin/python" "$HERE/manifests.py" "$DOCKER" >"$WORK/manifests.log" 2>&1 &&
+    "$venv/bin/python" "$HERE/manifests.py" "$DOCKER" >"$WORK/manifests.log" 2>&1 &&
         pass image/manifests || fail image/manifests "$(tail -n 1 "$WORK/manifests.log")"
 else
     fail image/kubernetes "$(tail -n 1 "$WORK/pip.log")"

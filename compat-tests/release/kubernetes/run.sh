@@ -16,9 +16,7 @@ if ! PROGRAMS="$(kubernetes_programs)"; then
     skip kubernetes "needs micromamba, and kubernetes-server, kubernetes-helm, etcd and prometheus from conda-forge"
     exit
 fi
-VENV="$CACHE/kubernetes-venv"
-"$VENV/bin/python" -c 'import kazoo, yaml' 2>/dev/null ||
-    { python3 -m venv "$VENV" && "$VENV/bin/pip" install -q kazoo==2.10.0 PyYAML==6.0.2; } || give_up "cannot install kazoo and PyYAML"
+VENV="$(from_pypi kubernetes-client-1 kazoo==2.10.0 PyYAML==6.0.2)" || give_up "cannot install kazoo and PyYAML"
 
 mkdir -m 755 "$WORK/image" "$WORK/released-chart"
 install -m 755 "${SERVER_CMD%% *}" "$WORK/image/oxkeeper"

@@ -6,6 +6,8 @@
 # shellcheck source=/dev/null
 . "$COMPAT/release/package/serves.sh"
 begin formats 3600
+# shellcheck source=/dev/null
+. "$ROOT/scripts/tools.sh"
 PROGRAM="${OXKEEPER:-${SERVER_CMD%% *}}" DIST="${CARGO_TARGET_DIR:-$ROOT/target}/dist"
 unset OXKEEPER
 [ $# -gt 0 ] || set -- "$(uname -m)"
@@ -58,7 +60,7 @@ check_page_size() {
 
 check_wheel() {
     local bin="$WORK/venv/bin"
-    if python3 -m venv "$WORK/venv" && "$bin/pip" install -q --no-index "$DIST"/oxkeeper-*_"$1".whl &&
+    if python_environment "$WORK/venv" --no-index "$DIST"/oxkeeper-*_"$1".whl &&
         [ "$("$bin/python" -m oxkeeper version)" = "oxkeeper $("$ROOT/scripts/version")" ]; then
         cp "$ROOT"/scripts/zk*.sh "$bin"
         serves "wheel-$1" "$bin"

@@ -99,12 +99,14 @@ fi
 
 # 4. Without any library.
 [ "${1:-}" = static ] || exit
-if ! { command -v musl-gcc >/dev/null || { apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends musl-tools; } >"$WORK/apt.log" 2>&1; }; then
+[ "$(uname -m)" = x86_64 ] || { skip package/static "needs x86_64"; exit; }
+if ! { command -v musl-gcc >/dev/null || "$ROOT/scripts/install-packages" musl-tools >"$WORK/apt.log" 2>&1; }; then
     fail package/static "$(tail -n 1 "$WORK/apt.log")"
 elif release static; then
     static="$DIST/oxkeeper-static"
     ldd "$static" 2>&1 | grep -q -e 'statically linked' -e 'not a dynamic' && pass package/static "$(stat -c %s "$static") bytes" || fail package/static "$(ldd "$static")"
     # In a root where nothing else is.
+    [ "$(id -u)" = 0 ] || { skip package/static-server "needs root: it changes its root"; exit; }
     port="$(free_ports 3)"
     mkdir -p "$WORK/bare/tmp" && cp "$static" "$WORK/bare/oxkeeper"
     spawn "$WORK/static.log" chroot "$WORK/bare" /oxkeeper server "$port" /tmp/data

@@ -19,7 +19,7 @@ case "$mode" in
     powercut | diskfull)
         [ "$(id -u)" = 0 ] || leave_out "mounting needs root"
         for tool in xfs_io mkfs.xfs mkfs.ext4 strace; do
-            command -v $tool >/dev/null || apt-get install -y -q --no-install-recommends xfsprogs e2fsprogs strace >/dev/null 2>&1
+            command -v $tool >/dev/null || "$ROOT/scripts/install-packages" xfsprogs e2fsprogs strace >&2
             command -v $tool >/dev/null || leave_out "$tool is missing (packages xfsprogs, e2fsprogs, strace)"
         done
         losetup -f >/dev/null 2>&1 || leave_out "there is no loop device" ;;
