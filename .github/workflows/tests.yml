@@ -1,0 +1,45 @@
+# Runs the tests that are not slow, and checks the public Rust API against the earlier releases.
+name: Tests
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions:
+  contents: read
+
+concurrency:
+  group: tests-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: ci
+            command: .ci/run
+          - name: semver
+            command: scripts/test semver
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      # The compiler of `rust-version`: a newer Clippy has further lints. Root in a privileged container can make namespaces and mounts.
+      image: rust:1.95-bookworm
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # Earlier releases are built from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: ${{ matrix.command }}
+      - if: failure() || cancelled()
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs-${{ matrix.name }}-${{ github.run_attempt }}
+          path: target/test-logs
