@@ -206,16 +206,11 @@ tools() {
     run zkSnapshotComparer.sh
     run zkSnapshotComparer.sh -l "$SNAPSHOT" -b 1
 }
-if [ "$ZK_BIN" = "$ROOT/scripts" ] && ! "$OXKEEPER" purge --help >/dev/null 2>&1; then
-    skip operator/initialize "this build has no data tools yet"
-    skip operator/tools "this build has no data tools yet"
-else
-    initialize >"$WORK/initialize.txt"
-    check initialize
-    LOG="$(ls "$WORK"/day/data/version-2/log.* | head -n 1)" SNAPSHOT="$(ls "$WORK"/day/data/version-2/snapshot.* | head -n 1)"
-    tools >"$WORK/tools.txt"
-    check tools
-fi
+initialize >"$WORK/initialize.txt"
+check initialize
+LOG="$(ls "$WORK"/day/data/version-2/log.* | head -n 1)" SNAPSHOT="$(ls "$WORK"/day/data/version-2/snapshot.* | head -n 1)"
+tools >"$WORK/tools.txt"
+check tools
 
 # The scripts read zoo.cfg and myid as the server does: in UTF-16, with other separators, and with a secure port in a server line.
 if [ "$ZK_BIN" = "$ROOT/scripts" ]; then
