@@ -9,6 +9,8 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 
 import pytest
 
+pytestmark = pytest.mark.needs("rust", "git", "cargo_deny")
+
 MANIFEST = '[package]\nname = "{}"\nversion = "1.0.0"\nedition = "2024"\nlicense = "MIT"\n'
 ADVISORY = """```toml
 [advisory]

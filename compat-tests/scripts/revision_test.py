@@ -2,6 +2,8 @@
 
 import pytest
 
+pytestmark = pytest.mark.needs("rust", "git")
+
 
 @pytest.fixture
 def package(machine):

@@ -10,6 +10,7 @@ def tool(project, function):
     return subprocess.run(["bash", "-c", f". scripts/tools.sh && {function}"], cwd=project, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.needs("linters")
 def test_actionlint_accepts_every_workflow(project):
     actionlint = tool(project, "actionlint_program")
     if actionlint.returncode and os.environ.get("CI") != "true":
