@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # What is given out (scripts/release): the program with its debug information apart, the Debian package, installed into a
 # small Debian, the list of parts, and with `run.sh static` the program that needs no
-# library. Needs root; installs debootstrap and, from source, cargo-cyclonedx.
+# library. Needs root and debootstrap; compiles cargo-cyclonedx.
 . "$(dirname "$0")/../../lib/common.sh"
 HERE="$COMPAT/release/package"
 begin package 2400
