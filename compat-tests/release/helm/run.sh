@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The Helm chart: `helm lint`, the Kubernetes schemas, and a replay of its start, roll and scale orders with real
 # processes. The replay needs root.
-# scenario: needs=oxkeeper,venv,ip,openssl minutes=8 slow="downloads Helm, and replays rolls and resizes with real servers"
+# scenario: needs=oxkeeper,ip,openssl minutes=8 slow="downloads Helm, and replays rolls and resizes with real servers"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 begin helm 1200

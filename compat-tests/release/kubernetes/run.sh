@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # run.sh [SCENARIO]...: the Helm chart and the plain manifest on real Kubernetes controllers, in namespaces of their own.
 # Each planned step prints its longest pause of writes. PAUSE_SECONDS_MAX is the limit; use 2 on an idle machine.
-# scenario: needs=oxkeeper,root,venv,ip,openssl minutes=25 slow="runs a Kubernetes control plane"
+# scenario: needs=oxkeeper,root,ip,openssl minutes=25 slow="runs a Kubernetes control plane"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 begin kubernetes 2400

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # packaged.sh SCRIPT [ARGUMENT...]: runs a script of this directory on an optimized program with its own OpenSSL, as the packages hold it.
-# scenario: name=package args="run.sh static" needs=rust,perl,venv,openssl,image_base minutes=40 slow="compiles two optimized programs"
-# scenario: name=formats args="formats.sh x86_64 aarch64" needs=rust,perl,venv,cross_tools minutes=40 slow="compiles two optimized programs"
+# scenario: name=package args="run.sh static" needs=rust,perl,openssl,image_base minutes=40 slow="compiles two optimized programs"
+# scenario: name=formats args="formats.sh x86_64 aarch64" needs=rust,perl,cross_tools minutes=40 slow="compiles two optimized programs"
 # shellcheck source=/dev/null
 set -eu
 here="$(cd "$(dirname "$0")" && pwd)"

@@ -74,12 +74,7 @@ case "$1" in
     etcd)
         command -v etcd && exit
         # Unpacked, because installing the package would start a service.
-        if [ ! -x "$CACHE/etcd/usr/bin/etcd" ]; then
-            mkdir -p "$CACHE/etcd"
-            cd "$CACHE/etcd"
-            { apt-get download -q etcd-server || { apt-get update -q && apt-get download -q etcd-server; }; } >&2
-            dpkg-deb --extract etcd-server_*.deb .
-        fi
+        [ -x "$CACHE/etcd/usr/bin/etcd" ] || (. "$ROOT/scripts/tools.sh" && unpack_debian "$CACHE/etcd" etcd-server)
         echo "$CACHE/etcd/usr/bin/etcd" ;;
     release)
         if [ -n "${RELEASE_PROGRAM:-}" ]; then program="$(realpath -e "$RELEASE_PROGRAM")"; echo "$program server"; exit; fi

@@ -272,6 +272,7 @@ def history(kinds):
 pytestmark = [
     pytest.mark.oxkeeper,
     pytest.mark.java,
+    pytest.mark.needs("venv"),
     pytest.mark.slow(reason="downloads the current ClickHouse, whose version is not pinned", minutes=2),
 ]
 test = scenarios([
