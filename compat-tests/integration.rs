@@ -1,7 +1,12 @@
 //! All integration tests in one binary, so that `cargo test` links the library once.
 
-// Each module is also a test target of its own, so it declares the helper modules that it uses.
-#![allow(clippy::duplicate_mod)]
+// Clippy does not know that the helpers of tests are tests.
+#![allow(clippy::unwrap_used)]
+
+#[path = "lib/program.rs"]
+mod program;
+#[path = "lib/raw_client.rs"]
+mod raw_client;
 
 #[path = "features/audit.rs"]
 mod audit;

@@ -1,9 +1,6 @@
 //! The audit log against the one of Apache's server, line by line: the same changes, good and refused, as
 //! `compat-tests/features/audit/Drive.java` made there.
 
-// Helpers of tests are tests, which clippy does not know.
-#![allow(clippy::unwrap_used)]
-
 use oxkeeper::client::{Client, CreateMode, Op, Options};
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::jute::Encode;

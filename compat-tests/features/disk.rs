@@ -1,15 +1,9 @@
 //! Real server processes whose data files are removed, whose disk is full, or that get oversized input.
 
-// Clippy does not know that the helpers of tests are tests.
-#![allow(clippy::unwrap_used)]
-
-#[path = "../lib/program.rs"]
-mod program;
-
+use crate::program::{Server, free_port, run};
 use oxkeeper::client::{Client, CreateMode};
 use oxkeeper::proto::acl::Acl;
 use oxkeeper::store::{Dirs, RealDisk};
-use program::{Server, free_port, run};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,14 +1,8 @@
 //! Limits that protect the operator, on real servers: writes are refused before the machine or the disk ends the server,
 //! reads go on, and the server takes writes again by itself once there is room, or time has passed.
 
-// Helpers of tests are tests, which clippy does not know.
-#![allow(clippy::unwrap_used)]
-
-#[path = "../lib/program.rs"]
-mod program;
-#[path = "../lib/raw_client.rs"]
-mod raw_client;
-
+use crate::program::{self, launcher::Process};
+use crate::raw_client::{Connection, frame, put_request};
 use oxkeeper::client::{Client, CreateMode, Error, Events, Options};
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::jute::Encode;
@@ -17,8 +11,6 @@ use oxkeeper::proto::records::ConnectRequest;
 use oxkeeper::proto::{ErrorCode, OpCode};
 use oxkeeper::server::Server;
 use oxkeeper::store::{Dirs, RealDisk, purge};
-use program::launcher::Process;
-use raw_client::{Connection, frame, put_request};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,12 +1,7 @@
 //! The page of metrics of a server in the same process: it is there, it counts what was done, `mntr` says the same, and nothing
 //! that a stranger asks for harms it.
 
-// Helpers of tests are tests, which clippy does not know.
-#![allow(clippy::unwrap_used)]
-
-#[path = "../lib/raw_client.rs"]
-mod raw_client;
-
+use crate::raw_client;
 use oxkeeper::client::{Client, CreateMode, Options};
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::proto::acl::Acl;

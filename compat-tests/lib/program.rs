@@ -1,8 +1,5 @@
 //! Runs the program under test from Rust tests.
 
-// Each test program uses a part of it.
-#![allow(dead_code)]
-
 pub mod launcher;
 
 use launcher::{Port, Process};

@@ -1,12 +1,8 @@
 //! The server tells systemd when it has loaded its data and when it stops (`Type=notify` in conf/oxkeeper.service).
 
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used)]
 
-#[path = "../lib/program.rs"]
-mod program;
-
-use program::launcher::Process;
+use crate::program::{self, launcher::Process};
 use rustix::process::Signal;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};

@@ -2,8 +2,6 @@
 //! and the files in conf/ and docker/. Operators search logs and documents for ZooKeeper's own terms. The same rule holds for the
 //! comments in src/, which ZooKeeper's developers must be able to read.
 
-#![allow(clippy::unwrap_used)]
-
 use regex::Regex;
 use std::fs;
 use std::path::{Path, PathBuf};

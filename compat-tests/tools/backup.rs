@@ -1,18 +1,12 @@
 //! `oxkeeper backup` against a server under load: what is restored has the digest that the server logged for exactly that
 //! transaction, twenty times of twenty; and the restored data goes on where it stopped.
 
-// Helpers of tests are tests, which clippy does not know.
-#![allow(clippy::unwrap_used)]
-
-#[path = "../lib/program.rs"]
-mod program;
-
+use crate::program::{self, launcher::Process};
 use oxkeeper::client::{Client, CreateMode, Error, Op, Options};
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::proto::ErrorCode;
 use oxkeeper::proto::acl::Acl;
 use oxkeeper::server::Server;
-use program::launcher::Process;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

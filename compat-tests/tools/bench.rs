@@ -1,12 +1,7 @@
 //! `oxkeeper bench` and the client against a server in the same process: every workload runs without an error and leaves
 //! nothing behind, every call of the client does what it says. What is measured is of no interest here.
 
-// Helpers of tests are tests, which clippy does not know.
-#![allow(clippy::unwrap_used)]
-
-#[path = "../lib/raw_client.rs"]
-mod raw_client;
-
+use crate::raw_client;
 use clap::{Parser, ValueEnum};
 use oxkeeper::bench::{Args, Report, Workload, measure};
 use oxkeeper::client::{Client, CreateMode, Error, Event, Events, Op, OpResult, Options, WatchMode};

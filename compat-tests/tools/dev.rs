@@ -1,12 +1,7 @@
 //! `oxkeeper dev` as its user sees it: the ready line, a write through the connection string, a member that dies, the end.
 
-// Helpers of tests are tests, which clippy does not know.
-#![allow(clippy::unwrap_used)]
-
-#[path = "../lib/program.rs"]
-mod program;
-
-use program::launcher::{Process, send_signal};
+use crate::program;
+use crate::program::launcher::{Process, send_signal};
 use rustix::process::Signal;
 use std::net::TcpListener;
 use std::path::Path;

@@ -1,10 +1,6 @@
 //! `oxkeeper undelete`, `history` and the shell's subtree commands against a server in the same process.
 
-#![allow(clippy::unwrap_used)]
-
-#[path = "../lib/program.rs"]
-mod program;
-
+use crate::program;
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::server::Server;
 use serde_json::{Value, json};

@@ -2,12 +2,10 @@
 //! `EMBEDDED_CYCLES` sets the number of starts and stops.
 
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used)]
 
 mod example;
-#[path = "../../lib/program.rs"]
-mod program;
 
+use crate::program;
 use oxkeeper::client::{Client, Options};
 use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::server::{Server, ServerError};

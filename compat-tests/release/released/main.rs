@@ -1,16 +1,10 @@
 //! Opens the files that each release wrote, and compares their whole content with what that release served.
 
-// Clippy does not know that the helpers of tests are tests.
-#![allow(clippy::unwrap_used)]
-
-#[path = "../../lib/program.rs"]
-mod program;
-
+use crate::program::{Server, command, free_port, output_of, run};
 use oxkeeper::client::Client;
 use oxkeeper::engine::Replay;
 use oxkeeper::store::{Dirs, RealDisk, RecoverOptions, examine};
 use oxkeeper::tree::{OwnerRules, Tree};
-use program::{Server, command, free_port, output_of, run};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fs;
