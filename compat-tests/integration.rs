@@ -30,5 +30,3 @@ mod released;
 mod systemd;
 #[path = "tools/undelete.rs"]
 mod undelete;
-#[path = "release/vocabulary.rs"]
-mod vocabulary;
