@@ -67,7 +67,7 @@ class Member(Server):
         return True
 
 
-class Ensemble:
+class AsyncEnsemble:
     """Inside `async with`, all members have served, and the voter with the highest number leads at first.
 
     Without a `network`, the members run on loopback. `slow_disks` prepares them for `faults.slow_disk`. Only these two need root.

@@ -10,7 +10,7 @@ from time import monotonic
 
 import pytest
 from harness import faults, programs
-from harness.aio import WAIT_S, Ensemble, Member, until
+from harness.aio import WAIT_S, AsyncEnsemble, Member, until
 from harness.client import Client
 from harness.connection import Connection, four_letter_word
 from harness.ensemble import REPLY_SECONDS
@@ -39,7 +39,7 @@ async def sessions_on(member: Member, timeout_ms: int) -> int:
     return (await four_letter_word(member.address, "cons", REPLY_SECONDS)).count(f",to={timeout_ms},")
 
 
-async def kill_leader(ensemble: Ensemble) -> str:
+async def kill_leader(ensemble: AsyncEnsemble) -> str:
     await asyncio.sleep(PHASE_S)
     leader = ensemble.members[await ensemble.settle()]
     moved = await sessions_on(leader, KAFKA_SESSION_MS) + await sessions_on(leader, CURATOR_SESSION_MS)
@@ -51,7 +51,7 @@ async def kill_leader(ensemble: Ensemble) -> str:
     return f"the leader had {moved} of the systems' connections"
 
 
-async def check_writers(ensemble: Ensemble, site: Site, actors: Sequence[Actor], began: float) -> str:
+async def check_writers(ensemble: AsyncEnsemble, site: Site, actors: Sequence[Actor], began: float) -> str:
     stuck = [actor.name for actor in actors if max(actor.written.values(), default=began) < monotonic() - PHASE_S]
     assert not stuck, f"these writers are no longer served: {stuck}"
 
@@ -85,7 +85,7 @@ async def check_curator(curator: Flow) -> str:
     return f"{report['increments']} increments under the lock"
 
 
-async def run(directory: Path, site: Site, stack: ExitStack, ensemble: Ensemble) -> str:
+async def run(directory: Path, site: Site, stack: ExitStack, ensemble: AsyncEnsemble) -> str:
     # A client picks an address at random, so most of them begin on the leader.
     hosts = ensemble.connect_string(*ensemble.members, *[await ensemble.settle()] * 3)
     kafka = Flow(stack, directory / "kafka", [*programs.installed("kafka")], ZK_CONNECT=hosts, SESSION_MS=str(KAFKA_SESSION_MS))
@@ -114,7 +114,7 @@ async def run(directory: Path, site: Site, stack: ExitStack, ensemble: Ensemble)
 
 def survives_a_killed_leader(site: Site) -> str:
     async def main(directory: Path) -> str:
-        async with Ensemble(directory, dict.fromkeys((1, 2, 3), programs.under_test()), site=site) as ensemble:
+        async with AsyncEnsemble(directory, dict.fromkeys((1, 2, 3), programs.under_test()), site=site) as ensemble:
             with ExitStack() as stack:
                 # pytest shows this after a failure.
                 stack.callback(lambda: print(*(member.tail(60) for member in ensemble.members.values()), sep="\n"))

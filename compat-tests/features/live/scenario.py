@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from harness.aio import WAIT_S, Ensemble, Member
+from harness.aio import WAIT_S, AsyncEnsemble, Member
 from harness.connection import Connection
 from harness.programs import Program, installed, under_test
 from lib.free_ports import free_ports
@@ -38,7 +38,7 @@ class Scenario(unittest.IsolatedAsyncioTestCase):
         asyncio.get_running_loop().set_debug(False)
 
     def prepare(self, programs: list[Program] | None = None, settings: Mapping[str, object] | None = None) -> None:
-        self.ensemble = Ensemble(self.directory, dict(enumerate(programs or [under_test()] * 3, 1)), settings=settings)
+        self.ensemble = AsyncEnsemble(self.directory, dict(enumerate(programs or [under_test()] * 3, 1)), settings=settings)
         self.members = self.ensemble.members
         self.environment["OXKEEPER_SERVER"] = self.ensemble.connect_string()
         self.addAsyncCleanup(self.ensemble.__aexit__)

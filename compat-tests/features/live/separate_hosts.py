@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from harness import sandbox, wire
-from harness.aio import Ensemble
+from harness.aio import AsyncEnsemble
 from harness.connection import Connection
 from harness.network import Network, Rule
 from harness.programs import Program, java, under_test
@@ -23,7 +23,7 @@ class Hosts(Scenario):
     async def deploy(self, programs: list[Program], observers: Collection[int] = (), settings: Mapping[str, object] | None = None) -> None:
         numbered = dict(enumerate(programs, 1))
         self.network = Network(numbered)
-        self.ensemble = Ensemble(self.directory, numbered, observers=observers, network=self.network, settings={"maxSessionTimeout": 200000})
+        self.ensemble = AsyncEnsemble(self.directory, numbered, observers=observers, network=self.network, settings={"maxSessionTimeout": 200000})
         self.members = self.ensemble.members
         for member in self.members.values():
             lines = {f"server.{n}": f"{one.peer_address()}{':observer' * (n in observers)};{one.host}:{one.port}" for n, one in self.members.items()}

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import yaml
 from control_plane import ControlPlane, background, path, wait
-from ensemble import CHART, Ensemble
+from installation import CHART, Installation
 from node import Node, ip
 
 WORK = Path(sys.argv[1])
@@ -272,7 +272,7 @@ def manifest(zk):
 
 
 def run(node, scenario):
-    zk = Ensemble(node, scenario.__name__)
+    zk = Installation(node, scenario.__name__)
     try:
         scenario(zk)
     except Exception as error:  # noqa: BLE001

@@ -7,7 +7,7 @@ from functools import partial
 from random import Random
 from time import monotonic
 
-from harness.aio import Ensemble
+from harness.aio import AsyncEnsemble
 from harness.session import LIBRARIES, Session
 from harness.site import Site
 from harness.wire import EPHEMERAL, NODE_EXISTS, ZkError
@@ -23,7 +23,7 @@ WAIT_MIN_S = 0.2
 
 
 class Actor:
-    def __init__(self, ensemble: Ensemble, client: Client, name: str = "", interval_s: float = INTERVAL_S) -> None:
+    def __init__(self, ensemble: AsyncEnsemble, client: Client, name: str = "", interval_s: float = INTERVAL_S) -> None:
         self.client = client
         self.name = name or client.name
         # The time at which each write was acknowledged, by its znode.
@@ -122,7 +122,7 @@ class Actor:
         yield from (harm("wait", at, seconds) for at, seconds in self._waits)
 
 
-def writers(ensemble: Ensemble, site: Site, interval_s: float = WRITER_INTERVAL_S) -> list[Actor]:
+def writers(ensemble: AsyncEnsemble, site: Site, interval_s: float = WRITER_INTERVAL_S) -> list[Actor]:
     """Connects the writers of a site."""
     return [
         Actor(ensemble, Client(member, library, "write", WRITER_TIMEOUT_S), f"writer{n}-{library}@{member}", interval_s)

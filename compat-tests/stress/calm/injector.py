@@ -7,7 +7,7 @@ from random import Random
 from time import monotonic
 
 from harness import faults
-from harness.aio import Ensemble, until
+from harness.aio import AsyncEnsemble, until
 from harness.connection import Connection
 from harness.network import Network
 from harness.session import Session
@@ -43,7 +43,7 @@ async def sleep_until(at: float) -> None:
 
 
 class Injector:
-    def __init__(self, ensemble: Ensemble, network: Network, trouble: Trouble, writers: list[Actor]) -> None:
+    def __init__(self, ensemble: AsyncEnsemble, network: Network, trouble: Trouble, writers: list[Actor]) -> None:
         self.ensemble = ensemble
         self.network = network
         self.trouble = trouble

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from harness import programs
-from harness.aio import Ensemble
+from harness.aio import AsyncEnsemble
 
 from .outcome import Outcome
 from .plan import Plan
@@ -57,7 +57,7 @@ class Results:
         leader = programs.java(*JVM_FLAGS, f"-XX:ArchiveClassesAtExit={self._class_archive}")
         if not self._class_archive.exists():
             with tempfile.TemporaryDirectory() as scratch:
-                async with Ensemble(Path(scratch), {1: follower, 2: leader}) as ensemble:
+                async with AsyncEnsemble(Path(scratch), {1: follower, 2: leader}) as ensemble:
                     await ensemble.members[2].stop(signal.SIGTERM)
 
     def plan_file(self, plan: Plan) -> Path:

@@ -13,7 +13,7 @@ from pathlib import Path
 from time import monotonic
 
 from harness import faults, programs, sandbox
-from harness.aio import SYNC_LIMIT_S, Ensemble
+from harness.aio import SYNC_LIMIT_S, AsyncEnsemble
 from harness.connection import Connection, four_letter_word
 from harness.network import Network
 from harness.session import Library, Session
@@ -50,7 +50,7 @@ class OverloadError(Exception):
 
 
 class Trial:
-    def __init__(self, plan: Plan, ensemble: Ensemble, network: Network) -> None:
+    def __init__(self, plan: Plan, ensemble: AsyncEnsemble, network: Network) -> None:
         self.plan = plan
         self.ensemble = ensemble
         self.network = network
@@ -218,7 +218,7 @@ async def run(plan: Plan, directory: Path, class_archive: str, oxkeeper: str = "
     sandbox.mount_memory(directory / "data")
     network = Network(plan.members)
 
-    async with Ensemble(
+    async with AsyncEnsemble(
         directory,
         {n: program(n) for n in plan.members},
         observers=plan.members[plan.voters:],

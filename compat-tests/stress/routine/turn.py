@@ -11,7 +11,7 @@ from pathlib import Path
 from time import monotonic
 
 from harness import datasets
-from harness.aio import Ensemble, until
+from harness.aio import AsyncEnsemble, until
 from harness.network import Network
 from harness.programs import Program
 from harness.site import Site
@@ -57,7 +57,7 @@ def link_or_copy(source: str, target: str) -> None:
         shutil.copyfile(source, target)
 
 
-class Turn(Ensemble):
+class Turn(AsyncEnsemble):
     def __init__(self, directory: Path, program: Program, site: Site, is_oxkeeper: bool) -> None:
         self.is_oxkeeper = is_oxkeeper
         self.network = Network(MEMBERS, MTU)

@@ -17,7 +17,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2]))
 from harness import faults, network, programs, sandbox
-from harness.aio import Ensemble
+from harness.aio import AsyncEnsemble
 
 MEMBERS = (1, 2, 3)
 LOADS = {"small": "--size 100 --sessions 15 --depth 256", "large": "--size 100000 --keys 30 --sessions 6 --depth 16"}
@@ -50,7 +50,7 @@ async def measure(options: argparse.Namespace, program: programs.Program, load: 
     """Returns the writes per second, or 0 if a request has failed or a connection has closed."""
     delay = faults.delayed(wan, wan.links, options.round_trip_ms / 2000) if wan else nullcontext()
     with tempfile.TemporaryDirectory(prefix="throughput-", dir=options.dir.resolve()) as directory, delay:
-        async with Ensemble(Path(directory), dict.fromkeys(MEMBERS, program), settings={"reactorThreads": None}, network=wan) as ensemble:
+        async with AsyncEnsemble(Path(directory), dict.fromkeys(MEMBERS, program), settings={"reactorThreads": None}, network=wan) as ensemble:
             command = f"bench set {load} -s {ensemble.connect_string()} -t {options.seconds} --warmup {options.warmup} --keep --json --quiet"
             done = await asyncio.to_thread(subprocess.run, [options.oxkeeper, *command.split()], capture_output=True, text=True, check=False)
 

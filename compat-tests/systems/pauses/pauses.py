@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from harness import faults, programs
-from harness.aio import Ensemble, until
+from harness.aio import AsyncEnsemble, until
 from harness.connection import four_letter_word
 from lib.free_ports import free_ports
 from systems.clickhouse.replica import Replica, eventually
@@ -29,7 +29,7 @@ def verdict(name: str, passed: bool, text: str) -> None:
     print("PASS" if passed else "FAIL", name, " ".join(text.split()))
 
 
-def start_clickhouse(stack: ExitStack, directory: Path, program: str, ensemble: Ensemble) -> list[Replica]:
+def start_clickhouse(stack: ExitStack, directory: Path, program: str, ensemble: AsyncEnsemble) -> list[Replica]:
     port = free_ports(6)[0]
     replicas = [Replica(n, str(directory), program, port, [ensemble.connect_string(3 - n)], CLICKHOUSE_SESSION_MS) for n in (0, 1)]
     for replica in replicas:
@@ -51,14 +51,14 @@ async def insert(replica: Replica, ending: asyncio.Event) -> list[str]:
     return answers
 
 
-async def connections(ensemble: Ensemble) -> set[tuple[int, str, str]]:
+async def connections(ensemble: AsyncEnsemble) -> set[tuple[int, str, str]]:
     """The member, the client's address and the session timeout of each connection of the systems."""
     pattern = rf"/(\S+?)\[.*,to=({KAFKA_SESSION_MS}|{CURATOR_SESSION_MS}|{CLICKHOUSE_SESSION_MS}),"
     lists = {n: await four_letter_word(member.address, "cons", 10) for n, member in ensemble.members.items()}
     return {(n, address, timeout) for n, text in lists.items() for address, timeout in re.findall(pattern, text)}
 
 
-async def pause_leaders(ensemble: Ensemble, pauses: int) -> None:
+async def pause_leaders(ensemble: AsyncEnsemble, pauses: int) -> None:
     before = await connections(ensemble)
     assert len(before) >= SESSIONS, f"not all systems are connected: {before}"
 
@@ -96,7 +96,7 @@ async def check_flows(kafka: Flow, curator: Flow, pauses: int) -> None:
 
 async def main(directory: Path, pauses: int, clickhouse: str, curator_command: list[str]) -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, lambda: sys.exit(143))
-    async with Ensemble(directory, dict.fromkeys((1, 2, 3), programs.under_test())) as ensemble:
+    async with AsyncEnsemble(directory, dict.fromkeys((1, 2, 3), programs.under_test())) as ensemble:
         with ExitStack() as stack:
             leader = ensemble.connect_string(3)
             kafka = Flow(stack, directory / "kafka", [*programs.installed("kafka")], ZK_CONNECT=leader, SESSION_MS=str(KAFKA_SESSION_MS))

@@ -1,4 +1,4 @@
-"""An ensemble in a Kubernetes namespace of its own, with a writer, a watch for two leaders, and the checks after each step."""
+"""The chart, installed in a Kubernetes namespace of its own, with a writer, a watch for two leaders, and the checks after each step."""
 
 import base64
 import contextlib
@@ -20,7 +20,7 @@ PAUSE_SECONDS_MAX = float(os.environ["PAUSE_SECONDS_MAX"])
 CLIENT_ERRORS = KazooException, KazooTimeoutError, OSError
 
 
-class Ensemble:
+class Installation:
     def __init__(self, node, namespace):
         self.node, self.api, self.namespace, self.home = node, node.api, namespace, node.work / namespace
         self.name, self.tls, self.current_step, self.has_ended = "zk-oxkeeper", None, "set-up", False
