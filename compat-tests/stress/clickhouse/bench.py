@@ -12,14 +12,13 @@ import argparse
 import hashlib
 import itertools
 import os
-import runpy
 import selectors
 import shlex
 import socket
 import statistics
 import struct
 import subprocess
-import tempfile
+import sys
 import time
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator
@@ -27,9 +26,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[3]
-BENCH = runpy.run_path(str(ROOT / "scripts/bench"))
-Client, text, OPEN_ACL = BENCH["Client"], BENCH["text"], BENCH["OPEN_ACL"]
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness.client import OPEN_ACL, Client, text
+from harness.programs import ROOT
+from stress.benchmarking.report import note
+from stress.benchmarking.target import MeasuredServer, Target, java_command
+
 CREATE, DELETE, EXISTS, SET_DATA, MULTI, CHECK_NOT_EXISTS, REMOVE_RECURSIVE, LIST_RECURSIVE = 1, 2, 3, 5, 14, 501, 503, 507
 SEQUENTIAL, EPHEMERAL_SEQUENTIAL = 2, 3
 ANY = struct.pack(">i", -1)
@@ -108,7 +110,7 @@ def inserts(table: str, numbers: Iterator[int], has_flags: bool) -> Task:
 
 
 def cpu_seconds(members: list[Any]) -> float:
-    fields = [Path(f"/proc/{member.pids}/stat").read_text().rsplit(")", 1)[1].split() for member in members]
+    fields = [Path(f"/proc/{member.pid}/stat").read_text().rsplit(")", 1)[1].split() for member in members]
     return sum(int(of[11]) + int(of[12]) for of in fields) / os.sysconf("SC_CLK_TCK")
 
 
@@ -119,7 +121,7 @@ def insert_costs(members: list[Any], options: argparse.Namespace) -> Iterator[fl
         numbers, cpu, start = iter(range(options.inserts)), cpu_seconds(members), time.monotonic()
         run([(member, [inserts(next(tables), numbers, kind == "oxkeeper") for _ in range(options.depth)]) for member in members])
         cost = (cpu_seconds(members) - cpu) / options.inserts * 1e6
-        BENCH["note"](f"{kind}: {cost:.0f} us of CPU for each insert, {options.inserts / (time.monotonic() - start):.0f} inserts/s")
+        note(f"{kind}: {cost:.0f} us of CPU for each insert, {options.inserts / (time.monotonic() - start):.0f} inserts/s")
         yield cost
 
 
@@ -164,15 +166,12 @@ def recursive_delays(members: list[Any]) -> None:
 
 @contextmanager
 def three_members(kind: str, options: argparse.Namespace) -> Iterator[list[Any]]:
-    with tempfile.TemporaryDirectory(prefix="clickhouse-", dir=options.dir) as base:
-        command = BENCH["java_command"](base) if kind == "java" else shlex.split(options.oxkeeper)
-        environment = {"SERVER_JVMFLAGS": "-Dzookeeper.keeperExtensions.enabled=true", "OXKEEPER_LOG": "warn"}
-        ensemble = BENCH["Ensemble"]([BENCH["Server"](kind, command, base, environment) for _ in range(3)])
-        try:
-            ensemble.start()
-            yield ensemble.members
-        finally:
-            ensemble.remove()
+    command = java_command() if kind == "java" else shlex.split(options.oxkeeper)
+    environment = {"SERVER_JVMFLAGS": "-Dzookeeper.keeperExtensions.enabled=true"}
+    members = [MeasuredServer(kind, command, options.dir, environment) for _ in range(3)]
+    with Target(members) as target:
+        target.start()
+        yield members
 
 
 def main() -> None:

@@ -37,7 +37,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import clients
-from members import ROOT, VOTERS, Servers, machine, note, pod
+from members import ROOT, VOTERS, Servers, install, machine, note, pod
 from report import MEASURES, Report
 from run import MAIN_ROWS, Run
 from turn import SESSIONS_PER_PROCESS_MAX
@@ -150,7 +150,7 @@ def main() -> int:
 
     with tempfile.TemporaryDirectory(prefix="fleet-", dir=options.dir.resolve()) as directory, options.json.open("w") as file:
         programs = sorted({kind.removesuffix("-optimized") for kind in options.servers} - {"floor"})
-        servers = Servers(argparse.Namespace(**vars(options) | {"servers": programs}), directory)
+        servers = Servers(install(argparse.Namespace(**vars(options) | {"servers": programs})), directory)
         if "tls" in options.transports:
             clients.create_certificates(Path(directory))
 

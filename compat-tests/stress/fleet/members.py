@@ -5,22 +5,23 @@ import functools
 import os
 import select
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 sys.path += [str(Path(__file__).resolve().parents[2] / name) for name in ("stress/summary", ".")]
 import usage
 from harness import pod
+from harness.client import Client
+from harness.programs import ROOT, Program
 from lib.free_ports import free_ports
 from processes import cpu_seconds, jit_seconds
 from results import table
-from servers import KEEP_COMPILER_THREADS, ROOT, Servers, roles, shared
+from servers import KEEP_COMPILER_THREADS, Servers, install, roles
+from stress.benchmarking.report import machine, note, show
+from stress.benchmarking.target import STOP_MAX_S, Target
 
-__all__ = ["ROOT", "VOTERS", "Members", "Servers", "cpu_seconds", "machine", "note", "pod", "show", "table"]
-machine = shared.machine
-note = shared.note
-show = shared.show
+__all__ = ["ROOT", "VOTERS", "Members", "Servers", "cpu_seconds", "install", "machine", "note", "pod", "show", "table"]
 
 VOTERS = 3
 OPTIMIZED = "-Dzookeeper.watchManagerName=org.apache.zookeeper.server.watch.WatchManagerOptimized"
@@ -42,12 +43,13 @@ class Members:
     def start(self, options: argparse.Namespace) -> None:
         flags = [f"-Xmx{options.java_heap_mb}m", KEEP_COMPILER_THREADS, *([OPTIMIZED] if self.kind == "java-optimized" else [])]
         for index, member in enumerate(self.members):
-            member.configure = functools.partial(self.configure, index, member.configure)
+            member.prepare = functools.partial(self.prepare, index, member.prepare)
             if self.kind.startswith("java"):
-                member.command = [*member.command[:-1], *flags, member.command[-1]]
+                *jvm, main_class = member.program.command
+                member.program = Program((*jvm, *flags, main_class))
         self.ensemble.start(**pod.settings(options))
 
-    def configure(self, index: int, write: Callable[..., str], **lines: object) -> str:
+    def prepare(self, index: int, write: Callable[[Mapping[str, object]], None], lines: Mapping[str, object]) -> None:
         # A restart passes no lines.
         self.lines |= lines
         # Java's default backlog of 50 would drop most connections of a fleet that reconnects.
@@ -63,7 +65,7 @@ class Members:
                          "serverCnxnFactory": "org.apache.zookeeper.server.NettyServerCnxnFactory",
                          "ssl.keyStore.location": self.certificates / "store.pem",
                          "ssl.trustStore.location": self.certificates / "ca.pem", "ssl.hostnameVerification": "false"}
-        return write(**settings)
+        write(settings)
 
     def ports(self) -> list[int]:
         return self.secure_ports or [member.port for member in self.members]
@@ -93,8 +95,8 @@ class Members:
         process = [member.process.pid]
         self.ended_cpu_s += cpu_seconds(process) - jit_seconds(process)
 
-        member.process.kill()
-        member.stop()
+        member.kill()
+        member.process = None
 
     def restart(self, index: int) -> None:
         self.record_peak()
@@ -105,22 +107,22 @@ class Members:
         # The shutdown counts too. A process keeps its CPU time until it is reaped.
         with open(os.pidfd_open(pid), "rb", buffering=0) as process:
             member.process.terminate()
-            if not select.select([process], [], [], shared.STOP_LIMIT_S)[0]:
+            if not select.select([process], [], [], STOP_MAX_S)[0]:
                 member.fail("does not stop")
         self.ended_cpu_s += cpu_seconds([pid]) - jit_s
 
-        member.stop()
-        member.start()
+        member.process.wait()
+        Target([member]).start()
 
     def plain_port(self) -> int:
         return next(member.port for member in self.members if member.process)
 
     @contextmanager
-    def client(self) -> Iterator[shared.Client]:
-        client = shared.Client(self.plain_port(), timeout_ms=40_000, wait=40)
+    def client(self) -> Iterator[Client]:
+        client = Client(self.plain_port(), timeout_ms=40_000, wait=40)
         yield client
         client.end()
 
     def save_logs(self, prefix: Path) -> None:
         for number, member in enumerate(self.members, 1):
-            Path(f"{prefix}-{number}.log").write_bytes(Path(member.folder, "server.log").read_bytes())
+            Path(f"{prefix}-{number}.log").write_bytes(member.log.read_bytes())

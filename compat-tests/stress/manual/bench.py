@@ -14,7 +14,6 @@ import hashlib
 import json
 import math
 import os
-import runpy
 import shutil
 import signal
 import subprocess
@@ -25,13 +24,13 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2]))
 from harness.programs import ROOT, executable
+from stress.benchmarking.report import machine, note
 from stress.manual.parts import PARTS, QUICK, Part
 from stress.manual.saved import Saved
 from stress.manual.tables import page
 
 BENCH = ROOT / "scripts/bench"
 STOP_MAX_S = 15
-shared = argparse.Namespace(**runpy.run_path(str(BENCH)))
 
 
 def arguments() -> argparse.Namespace:
@@ -65,14 +64,14 @@ def packaged_program() -> Path:
 def describe(program: Path) -> str:
     version = subprocess.check_output([program, "--version"], text=True).splitlines()[0]
     digest = hashlib.sha256(program.read_bytes()).hexdigest()[:12]
-    machine = shared.machine()
+    host = machine()
     return (f"- **Program:** {version} (SHA-256 `{digest}...`)\n"
-            f"- **Machine:** {machine['cores']} cores of {machine['cpu']}, Linux {machine['kernel']}\n"
-            f"- **JVM:** {machine['java']}")
+            f"- **Machine:** {host['cores']} cores of {host['cpu']}, Linux {host['kernel']}\n"
+            f"- **JVM:** {host['java']}")
 
 
 def command(part: Part, run: str, options: argparse.Namespace) -> list[str]:
-    words = [sys.executable, str(BENCH), part.benchmark, *part.runs[run].split(), "--oxkeeper", str(options.oxkeeper)]
+    words = [str(BENCH), part.benchmark, *part.runs[run].split(), "--oxkeeper", str(options.oxkeeper)]
     words += QUICK[part.benchmark].split() if options.quick else ["--rounds", str(part.rounds)]
     if part.benchmark == "fleet" and options.fleet_generator:
         words += ["--generator", str(options.fleet_generator)]
@@ -91,7 +90,7 @@ def execute(words: list[str], report: Path, deadline: float) -> bool:
         try:
             return process.wait(deadline - time.monotonic()) == 0
         except subprocess.TimeoutExpired:
-            shared.note("The time limit is reached.")
+            note("The time limit is reached.")
             return False
         finally:
             # A server that stayed behind would disturb the next part.
@@ -123,17 +122,17 @@ def measure(name: str, options: argparse.Namespace, deadline: float) -> bool:
 def measure_all(options: argparse.Namespace) -> bool:
     limit_s = 60 * options.minutes
     deadline = time.monotonic() + limit_s
-    shared.note(f"The load average is {os.getloadavg()[0]:.1f}. The results go to {options.results}.")
+    note(f"The load average is {os.getloadavg()[0]:.1f}. The results go to {options.results}.")
 
     passed = True
     for name in options.parts:
         began = time.monotonic()
         if began >= deadline:
-            shared.note(f"No time is left for the part {name}.")
+            note(f"No time is left for the part {name}.")
             return False
 
         passed &= measure(name, options, min(deadline, began + limit_s / 2))
-        shared.note(f"The part {name} took {time.monotonic() - began:.0f} s.")
+        note(f"The part {name} took {time.monotonic() - began:.0f} s.")
     return passed
 
 

@@ -6,19 +6,16 @@ of the turns warms up; the second is compared with the last. Use an optimized pr
 """
 
 import argparse
-import functools
 import os
-import runpy
-import shlex
 import statistics
 import sys
 import tempfile
 import time
 from pathlib import Path
-from typing import Any
 
-ROOT = Path(__file__).resolve().parents[3]
-bench = argparse.Namespace(**runpy.run_path(str(ROOT / "scripts" / "bench-members"))).bench
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from stress.benchmarking.report import note, show
+from stress.benchmarking.target import MeasuredServer, Target
 
 LOAD = "mixed -c 15 -d 16"
 CHURN = ("connect -c 4 --ops 200", "ephemeral -c 15 -d 4 --ops 2000", "watch -c 15 -d 4 --warmup 0 --duration 1")
@@ -26,49 +23,43 @@ CHURN = ("connect -c 4 --ops 200", "ephemeral -c 15 -d 4 --ops 2000", "watch -c 
 TOLERANCES = {"memory, MB": 0.10, "file descriptors": 0.05, "p50, µs": 0.25, "p99, µs": 0.50}
 
 
-def turn(meter: Any, servers: Any, rate: float) -> list[float]:
+def turn(generator: list[str], servers: Target, rate: float) -> list[float]:
     """Returns a figure for each of TOLERANCES."""
-    report = meter.load(servers, f"{LOAD} --rate {rate} --warmup 1 --duration 49")
+    report = servers.load(generator, f"{LOAD} --rate {rate} --warmup 1 --duration 49")
     for words in CHURN:
-        meter.load(servers, words)
-    descriptors = sum(len(os.listdir(f"/proc/{pid}/fd")) for pid in servers.pids.split(","))
+        servers.load(generator, words)
+    descriptors = sum(len(os.listdir(f"/proc/{pid}/fd")) for pid in servers.pids)
     return [report["server_process"]["rss_bytes"] / 1e6, descriptors, report["latency_us"]["p50"], report["latency_us"]["p99"]]
 
 
-def soak(meter: Any, options: argparse.Namespace) -> list[list[float]]:
-    servers = bench.Ensemble([meter.server("oxkeeper") for _ in range(3)])
-    for server in servers.members:
-        server.configure = functools.partial(server.configure, **{"autopurge.purgeInterval": "5m"})
-    try:
-        servers.start()
-        meter.load(servers, f"fill --nodes {options.nodes}")
-        rate = meter.load(servers, f"{LOAD} --duration 10")["ops_per_s"] / 2
-        bench.note(f"half load is {rate:,.0f} requests a second")
+def soak(options: argparse.Namespace, directory: str) -> list[list[float]]:
+    generator = [options.oxkeeper]
+    with Target([MeasuredServer("oxkeeper", [options.oxkeeper, "server"], directory) for _ in range(3)]) as servers:
+        servers.start(**{"autopurge.purgeInterval": "5m"})
+        servers.load(generator, f"fill --nodes {options.nodes}")
+        rate = servers.load(generator, f"{LOAD} --duration 10")["ops_per_s"] / 2
+        note(f"half load is {rate:,.0f} requests a second")
         end, turns = time.monotonic() + 60 * options.minutes, []
         while time.monotonic() < end or len(turns) < 4:
-            turns.append(turn(meter, servers, rate))
-            bench.note("; ".join(f"{name}: {bench.show(value)}" for name, value in zip(TOLERANCES, turns[-1], strict=True)))
+            turns.append(turn(generator, servers, rate))
+            note("; ".join(f"{name}: {show(value)}" for name, value in zip(TOLERANCES, turns[-1], strict=True)))
         return turns
-    finally:
-        servers.remove()
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser("scripts/bench soak", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--oxkeeper", default="target/release/oxkeeper", help="the program (default: %(default)s)")
     parser.add_argument("--minutes", type=float, default=120)
     parser.add_argument("--nodes", type=int, default=100_000)
     options = parser.parse_args()
-    server, generator = (shlex.join([options.oxkeeper, command]) for command in ("server", "bench"))
     with tempfile.TemporaryDirectory(prefix="oxkeeper-soak-") as directory:
-        meter = bench.Bench(argparse.Namespace(servers=["oxkeeper"], oxkeeper=server, generator=generator), directory)
-        turns = soak(meter, options)
+        turns = soak(options, directory)
     quarter, failed = len(turns) // 4, False
     for (name, tolerance), values in zip(TOLERANCES.items(), zip(*turns, strict=True), strict=True):
         early, late = statistics.median(values[quarter:2 * quarter]), statistics.median(values[-quarter:])
         grew = late > early * (1 + tolerance)
         failed |= grew
-        print(f"{'FAIL' if grew else 'PASS'} {name}: {bench.show(early)} in the second quarter, {bench.show(late)} in the last")
+        print(f"{'FAIL' if grew else 'PASS'} {name}: {show(early)} in the second quarter, {show(late)} in the last")
     return int(failed)
 
 

@@ -5,10 +5,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-from loads import Generator, LoadError, Sample
+from harness.client import Client, text
+from loads import Generator, Sample
 from processes import context_switches, cpu_seconds_without_jit
 from scaling import SESSION_TIMEOUT_MS, open_sessions
-from servers import Servers, Target, pids, shared
+from servers import Servers
+from stress.benchmarking.target import LoadError, Target
 
 GET_DATA = 4
 WATCHED_PATH = "/unchanged"
@@ -22,19 +24,19 @@ def start(servers: Servers, kind: str, stack: ExitStack, cores: int = 0, reactor
     ensemble = servers.create(kind, 3, stack, cores)
     ensemble.start(maxSessionTimeout=SESSION_TIMEOUT_MS, reactorThreads=reactors)
 
-    if cores and "/cores-" not in Path(f"/proc/{pids(ensemble)[0]}/maps").read_text():
+    if cores and "/cores-" not in Path(f"/proc/{ensemble.pids[0]}/maps").read_text():
         raise LoadError(f"{kind}: the number of cores cannot be faked; use a dynamically linked program")
     return ensemble
 
 
 def add_watchers(ensemble: Target, stack: ExitStack) -> None:
-    creator = shared.Client(ensemble.members[0].port, wait=30)
+    creator = Client(ensemble.members[0].port, wait=30)
     creator.create(WATCHED_PATH)
     creator.end()
 
     for member in ensemble.members:
         for client in open_sessions(member, WATCHERS_PER_MEMBER, stack):
-            client.call(GET_DATA, shared.text(WATCHED_PATH) + b"\1")
+            client.call(GET_DATA, text(WATCHED_PATH) + b"\1")
 
 
 def switches(members: list[int]) -> dict[tuple[str, str], int]:
@@ -59,7 +61,7 @@ def usage_per_s(members: list[int], seconds: float) -> Sample:
 
 def at_rest(ensemble: Target) -> Sample:
     """Returns means over the members, which must have no connections yet."""
-    members = pids(ensemble)
+    members = ensemble.pids
     wake_ups = usage_per_s(members, IDLE_S)["wake_ups"]
     threads = {thread for thread, _ in switches(members)}
     return {"idle_wake_ups": wake_ups / len(members), "threads": len(threads) / len(members)}
@@ -70,7 +72,7 @@ def measure(generator: Generator, ensemble: Target, load: str, seconds: float) -
     with ThreadPoolExecutor() as pool:
         running = pool.submit(generator.measure, ensemble, load, SETUP_S + seconds)
         time.sleep(SETUP_S)
-        used = usage_per_s(pids(ensemble), seconds)
+        used = usage_per_s(ensemble.pids, seconds)
 
     sample = running.result()
     per_s = {"cpu_us": 1e6 * used["cores"], "switches": used["switches"], "wake_ups": used["wake_ups"]}

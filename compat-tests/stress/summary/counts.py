@@ -6,9 +6,10 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
-from loads import Generator, LoadError, Sample
+from loads import Generator, Sample
 from processes import context_switches
-from servers import Target, pids, roles
+from servers import roles
+from stress.benchmarking.target import LoadError, Target
 
 EVENT = "raw_syscalls:sys_enter"
 PERF = ["perf", "stat", "-x,", "-e", EVENT]
@@ -31,8 +32,8 @@ def totals(oxkeeper: str, target: Target, load: str, seconds: float) -> tuple[fl
     if load.startswith("create"):
         # The cleanup grows with the turn, so it would not cancel out.
         load += f" --keep --root /counted-{seconds}"
-    traced = [] if obstacle() else pids(target)
-    counts: dict[int, Counter[str]] = {pid: Counter() for pid in pids(target)}
+    traced = [] if obstacle() else target.pids
+    counts: dict[int, Counter[str]] = {pid: Counter() for pid in target.pids}
     with tempfile.TemporaryDirectory() as directory:
         wrapper = [word for pid in traced for word in (*PERF, "-p", str(pid), "-o", f"{directory}/{pid}", "--")]
         before = {pid: context_switches(pid) for pid in counts}

@@ -9,19 +9,24 @@ from typing import TypeVar
 import cores
 import counts
 import scaling
-from loads import Generator, LoadError
+import wan
+from loads import Generator
 from processes import wait_until_idle
 from results import JIT_IDLE_CORES, Results
 from rows import Row
-from servers import Servers, Target, pids, shared
+from servers import Servers, raise_file_limit
+from stress.benchmarking.target import LoadError, Target
 
 T = TypeVar("T")
 # Creating the znodes of the large tree is most of its warm-up.
-JAVA_WARM_UP_MAX_S = {"ensemble": 150, "values": 60, "standalone": 40, "large": 12, "cores": 150}
+JAVA_WARM_UP_MAX_S = {"ensemble": 150, "values": 60, "wan": 60, "standalone": 40, "large": 12, "cores": 150}
 # Single requests are too few to make the JIT compiler optimize their code soon.
 JAVA_WARM_UP_LOAD = "mixed -c 15 -d 16 --write-percent 50"
 # Turns on the large tree are longer, so that they include snapshots.
 LARGE_TURN_FACTOR = 7
+# TCP needs many round trips to fill a long link.
+WAN_RAMP_UP_S = 2
+WAN_TURN_FACTOR = 2
 REACTOR_COUNTS = (1, 64)
 
 
@@ -32,7 +37,7 @@ class Run:
         self.failed = False
 
     def measure(self, rows: list[Row]) -> None:
-        groups = {"ensemble": self.loads, "values": self.loads, "standalone": self.loads,
+        groups = {"ensemble": self.loads, "values": self.loads, "wan": self.distant, "standalone": self.loads,
                   "large": self.large, "empty": self.empty, "scaling": self.scale, "cores": self.hosts, "reactors": self.hosts}
         for group, measure in groups.items():
             if chosen := [row for row in rows if row.group == group]:
@@ -70,7 +75,7 @@ class Run:
         turn = idle_turns = 0
         while idle_turns < len(loads) and time.monotonic() - began < limit_s:
             sample = self.generator.measure(target, loads[turn % len(loads)], min(2, limit_s))
-            wait_until_idle(pids(target))
+            wait_until_idle(target.pids)
             turn, idle_turns = turn + 1, idle_turns + 1 if sample["jit_cores"] <= JIT_IDLE_CORES else 0
         self.results.note(f"{rows[0].group}: Java warmed up for {time.monotonic() - began:.0f} s.")
 
@@ -80,7 +85,7 @@ class Run:
                 self.warm_java(target, rows)
             else:
                 self.generator.measure(target, next(row.load_for(target.kind) for row in rows if row.applies_to(target.kind)), 0.5)
-                wait_until_idle(pids(target))
+                wait_until_idle(target.pids)
 
     def compare(self, rows: list[Row], targets: dict[str, Target]) -> None:
         for target in targets.values():
@@ -96,7 +101,7 @@ class Run:
         with self.recording_failure(row.name):
             sample = self.generator.measure(target, row.load_for(target.kind).format(size=size), seconds)
             self.results.add(row, target.kind, sample, size)
-            wait_until_idle(pids(target))
+            wait_until_idle(target.pids)
 
     def count(self, row: Row, targets: dict[str, Target]) -> None:
         for kind, target in targets.items():
@@ -104,10 +109,26 @@ class Run:
                 with self.recording_failure(f"counts of {row.name}"):
                     series.counts = counts.per_request(self.options.generator, target, row.load_for(kind), self.options.seconds)
                     self.results.save()
-                    wait_until_idle(pids(target))
+                    wait_until_idle(target.pids)
 
     def loads(self, rows: list[Row], stack: ExitStack) -> None:
         self.compare(rows, self.start(rows, stack))
+
+    def distant(self, rows: list[Row], stack: ExitStack) -> None:
+        """Each turn has new members on new hosts, because TCP remembers the state of earlier connections."""
+        generator = Generator(self.options.generator, WAN_RAMP_UP_S)
+        self.results.note(f"wan: the round trip between members is {self.options.round_trip_ms:g} ms.")
+
+        for row in rows:
+            for kind in self.turns(self.kinds(row)):
+                with self.recording_failure(row.name):
+                    target = self.servers.create(kind, 3, stack)
+                    stack.enter_context(wan.spread(target, self.options.round_trip_ms))
+                    target.start()
+                    if kind == "java":
+                        self.warm_java(target, [row])
+                    self.results.add(row, kind, generator.measure(target, row.load, WAN_TURN_FACTOR * self.options.seconds))
+                stack.close()
 
     def large(self, rows: list[Row], stack: ExitStack) -> None:
         named, targets = {row.name: row for row in rows}, self.start(rows, stack)
@@ -116,14 +137,14 @@ class Run:
             bytes_each = self.generator.fill(server, self.options.nodes)
             if "memory" in named:
                 self.results.add(named["memory"], server.kind, {"value": bytes_each})
-            wait_until_idle(pids(server))
+            wait_until_idle(server.pids)
         if "large-open" in named:
             self.compare([named["large-open"]], targets)
         if "restart" in named:
             for server in self.turns(filled):
                 server.stop()
                 self.results.add(named["restart"], server.kind, {"value": server.start()})
-                wait_until_idle(pids(server))
+                wait_until_idle(server.pids)
 
     def empty(self, rows: list[Row], stack: ExitStack) -> None:
         for kind in self.turns(self.kinds(*rows)):
@@ -135,13 +156,13 @@ class Run:
         group = rows[0].group
         sizes = self.options.cores if group == "cores" else REACTOR_COUNTS
         hosts = [(kind, size) for kind in self.kinds(*rows) for size in sizes]
-        shared.raise_file_limit(3 * cores.WATCHERS_PER_MEMBER * len(hosts) + 1000)
+        raise_file_limit(3 * cores.WATCHERS_PER_MEMBER * len(hosts) + 1000)
 
         targets = {}
         at_rest = {}
         for kind, size in hosts:
             target = targets[kind, size] = cores.start(self.servers, kind, stack, **{group: size})
-            wait_until_idle(pids(target))
+            wait_until_idle(target.pids)
             at_rest[kind, size] = cores.at_rest(target)
 
             cores.add_watchers(target, stack)
@@ -152,16 +173,16 @@ class Run:
                 with self.recording_failure(row.name):
                     sample = cores.measure(self.generator, targets[kind, size], row.load, self.options.seconds)
                     self.results.add(row, kind, sample | at_rest[kind, size], size)
-                    wait_until_idle(pids(targets[kind, size]))
+                    wait_until_idle(targets[kind, size].pids)
 
     def scale(self, rows: list[Row], stack: ExitStack) -> None:
         for row in rows:
             small = row.size // 10 if self.options.quick else row.size
             if row.name in ("scale-sessions", "scale-idle", "scale-watchers"):
-                shared.raise_file_limit(11 * small + 500)
+                raise_file_limit(11 * small + 500)
             for kind in self.kinds(row):
                 targets = {size: scaling.start(row, kind, size, self.servers, self.generator, stack) for size in (small, 10 * small)}
-                wait_until_idle(pids(targets[10 * small]))
+                wait_until_idle(targets[10 * small].pids)
                 for size, target in self.turns(targets.items()):
                     self.turn(row, target, self.options.seconds, size)
                 stack.close()

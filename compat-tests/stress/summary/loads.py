@@ -9,14 +9,11 @@ from typing import Any
 
 from processes import cpu_seconds, jit_seconds
 from rows import CLIENT_LOADS
-from servers import Target, pids, program
+from servers import program
+from stress.benchmarking.target import LoadError, Target
 
 RAMP_UP_S = 0.2
 Sample = dict[str, float]
-
-
-class LoadError(Exception):
-    """A request failed, or a connection was lost."""
 
 
 @dataclass
@@ -31,7 +28,7 @@ class Generator:
         if load.startswith(CLIENT_LOADS):
             return self.measure_with_client(target, load, seconds)
         has_writer = load.startswith("snapshot")
-        directory = f"--data-dir {shlex.quote(target.data)}" if has_writer else ""
+        directory = f"--data-dir {shlex.quote(str(target.members[0].data))}" if has_writer else ""
         report = self.run(target, f"{load} {directory} --warmup {self.ramp_up_s} --duration {seconds}")
         process = report["server_process"]
         jit_cores = sum(cores for name, cores in process["threads"].items() if "Compiler" in name)
@@ -46,22 +43,15 @@ class Generator:
         return (process["rss_bytes"] - process["rss_before_bytes"]) / nodes
 
     def run(self, target: Target, load: str) -> dict[str, Any]:
-        command = [*self.wrapper, self.oxkeeper, "bench", *shlex.split(load), "-s", target.address, "-p", target.pids, "--json", "-q"]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        if not done.stdout:
-            raise LoadError(f"{target.kind}: {done.stderr.strip()}")
-        report = json.loads(done.stdout)
-        if report["errors"] or report["connections_lost"] or not report["ops"]:
-            raise LoadError(f"{target.kind}: {report['ops']} replies, errors {report['errors']}, connection error {report['connection_error']}")
-        return report
+        return target.load([*self.wrapper, self.oxkeeper], load)
 
     def measure_with_client(self, target: Target, load: str, seconds: float) -> Sample:
-        command = [*self.wrapper, program("client"), *load.split(), str(self.ramp_up_s), str(seconds), target.address]
+        command = [*self.wrapper, program("client"), *load.split(), str(self.ramp_up_s), str(seconds), target.connect_string]
         cpu, jit = [], []
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as client:
             while (line := client.stdout.readline()) == "\n":
-                cpu.append(cpu_seconds(pids(target)))
-                jit.append(jit_seconds(pids(target)))
+                cpu.append(cpu_seconds(target.pids))
+                jit.append(jit_seconds(target.pids))
         if not line:
             raise LoadError(f"{target.kind}: {load} failed")
         report = json.loads(line)

@@ -9,9 +9,8 @@ from typing import Any
 
 from loads import Sample
 from rows import HOST_GROUPS, Row
-from servers import shared
+from stress.benchmarking.report import note, show
 
-show = shared.show
 JIT_IDLE_CORES = 0.05
 
 
@@ -42,11 +41,11 @@ class Results:
     def add(self, row: Row, server: str, sample: Sample, size: int = 0) -> None:
         self.series.setdefault((row, server, size), Series(row, server, size)).rounds.append(sample)
         figure = f"{show(sample['value'])} {row.unit}" if row.unit else f"{show(sample['cpu_us'])} µs, {show(sample['rate'])}/s"
-        shared.note(f"{row.name:<17} {server:<9} {figure}" + (f", size {size:,}" if size else ""))
+        note(f"{row.name:<17} {server:<9} {figure}" + (f", size {size:,}" if size else ""))
         self.save()
 
     def note(self, text: str) -> None:
-        shared.note(text)
+        note(text)
         self.notes.append(text)
         self.save()
 

@@ -2,8 +2,6 @@
 
 from dataclasses import dataclass
 
-from servers import shared
-
 OPEN_LOOP = "mixed -d 16 --rate 5000"
 ORDINARY = "mixed -c 198 -d 16 --keys 100 --keep"
 # The groups whose servers run at several numbers of apparent cores, or of reactors.
@@ -33,6 +31,8 @@ class Row:
             return kind in ("oxkeeper", "baseline") or (kind == "floor" and self.name == "scale-sessions")
         if self.group in HOST_GROUPS:
             return kind in ("oxkeeper", "baseline") or (kind == "java" and self.group == "cores")
+        if self.group == "wan":
+            return kind in ("oxkeeper", "baseline", "java")
         if kind == "floor":
             return bool(self.load) and not self.load.startswith(CLIENT_LOADS)
         return kind != "etcd" or bool(self.etcd_load)
@@ -48,6 +48,8 @@ ROWS = [
     Row("values-16k", "values", "three members, set of 16 KB, s15 d4", "set -c 15 -d 4 --size 16384"),
     # Each turn first creates its keys, all at once.
     Row("values-256k", "values", "three members, set of 256 KB, s15 d1", "set -c 15 -d 1 --size 262144 --keys 100"),
+    Row("wan-small", "wan", "three distant members, set s15 d256", "set -c 15 -d 256 --keep"),
+    Row("wan-large", "wan", "three distant members, set of 100 KB, s6 d16", "set -c 6 -d 16 --size 100000 --keys 30 --keep"),
     Row("get-d16", "standalone", "standalone, get s16 d16", "get -c 16 -d 16"),
     Row("get-d1", "standalone", "standalone, get s16 d1", "get -c 16 -d 1"),
     Row("set", "standalone", "standalone, set s16 d16", "set -c 16 -d 16"),
@@ -56,7 +58,7 @@ ROWS = [
     Row("create", "standalone", "standalone, create s16 d16", "create -c 16 -d 16"),
     Row("memory", "large", "resident memory per znode, with {nodes:,} znodes", unit="B"),
     Row("large-open", "large", "standalone, open loop on {nodes:,} znodes: 5,000 reads/s and 8,000 writes/s (latency of writes)",
-        shared.OPEN_LOOP),
+        "snapshot -c 16 -d 256 --keys 10000 --rate 5000 --write-rate 8000 --keep"),
     Row("restart", "large", "restart with {nodes:,} znodes", unit="s"),
     Row("start", "empty", "start on an empty directory", unit="ms"),
     Row("scale-sessions", "scaling", "active sessions: three members, open loop", OPEN_LOOP + " -c {size}", size=100),

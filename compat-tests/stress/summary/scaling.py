@@ -3,9 +3,11 @@
 import struct
 from contextlib import ExitStack
 
-from loads import Generator, LoadError
+from harness.client import Client, text, word
+from loads import Generator
 from rows import Row
-from servers import Servers, Target, shared
+from servers import Servers
+from stress.benchmarking.target import LoadError, MeasuredServer, Target
 
 # The sessions send no pings.
 SESSION_TIMEOUT_MS = 3_600_000
@@ -13,20 +15,20 @@ SET_WATCHES2, SET_WATCHES_XID = 105, -8
 WATCHING_SESSIONS = 50
 
 
-def open_sessions(server: Target, count: int, stack: ExitStack) -> list[shared.Client]:
-    clients = [shared.Client(server.port, SESSION_TIMEOUT_MS, wait=30) for _ in range(count)]
+def open_sessions(server: MeasuredServer, count: int, stack: ExitStack) -> list[Client]:
+    clients = [Client(server.port, SESSION_TIMEOUT_MS, wait=30) for _ in range(count)]
     for client in clients:
         stack.callback(client.drop)
     return clients
 
 
-def add_watches(server: Target, count: int, stack: ExitStack) -> None:
+def add_watches(server: MeasuredServer, count: int, stack: ExitStack) -> None:
     """Watches missing siblings of the load's znodes: half with exists, and half with persistent recursive watches."""
     for index, client in enumerate(open_sessions(server, WATCHING_SESSIONS, stack)):
-        paths = [shared.text(f"/oxkeeper-bench/set/w{number}") for number in range(index, count, WATCHING_SESSIONS)]
+        paths = [text(f"/oxkeeper-bench/set/w{number}") for number in range(index, count, WATCHING_SESSIONS)]
         lists = b"".join(struct.pack(">i", len(each)) + b"".join(each) for each in ([], paths[::2], [], [], paths[1::2]))
         client.call(SET_WATCHES2, struct.pack(">q", 0) + lists, SET_WATCHES_XID)
-    registered = int(shared.word(server.port, "mntr", 30).partition("zk_watch_count")[2].split()[0])
+    registered = int(word(server.port, "mntr", 30).partition("zk_watch_count")[2].split()[0])
     if registered < count:
         raise LoadError(f"{server.kind}: only {registered} of {count} watches are registered")
 
@@ -36,13 +38,13 @@ def start(row: Row, kind: str, size: int, servers: Servers, generator: Generator
         ensemble = servers.create(kind, 3, stack)
         ensemble.start()
         return ensemble
-    server = servers.create(kind, 1, stack)
-    server.start(maxSessionTimeout=SESSION_TIMEOUT_MS)
+    target = servers.create(kind, 1, stack)
+    target.start(maxSessionTimeout=SESSION_TIMEOUT_MS)
     match row.name:
         case "scale-idle":
-            open_sessions(server, size, stack)
+            open_sessions(target.members[0], size, stack)
         case "scale-watches":
-            add_watches(server, size, stack)
+            add_watches(target.members[0], size, stack)
         case "scale-znodes":
-            generator.fill(server, size)
-    return server
+            generator.fill(target, size)
+    return target
