@@ -18,7 +18,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from harness import programs
-from harness.aio import Ensemble, until
+from harness.aio import AsyncEnsemble, until
 from harness.connection import Connection, four_letter_word
 from harness.wire import Op
 
@@ -136,7 +136,7 @@ async def repeat(lines, binary, slots):
     """Returns whether the processes do what these lines of the simulator say. The files of a failure stay."""
     sequence = ", ".join(line.split(":")[0] for line in lines)
     directory = Path(tempfile.mkdtemp(prefix="sequence."))
-    async with slots, Ensemble(directory, dict.fromkeys((1, 2, 3), programs.oxkeeper(binary)), settings=SETTINGS) as ensemble:
+    async with slots, AsyncEnsemble(directory, dict.fromkeys((1, 2, 3), programs.oxkeeper(binary)), settings=SETTINGS) as ensemble:
         site = Site(ensemble, directory, binary)
         try:
             for line in [*DEPLOYMENT, *lines]:

@@ -1,5 +1,6 @@
 """Tests the vocabulary check, and applies it to the program's help."""
 
+import pytest
 from harness import programs
 from release.vocabulary import (
     check_documents,
@@ -11,6 +12,7 @@ from release.vocabulary import (
 )
 
 
+@pytest.mark.oxkeeper
 def test_help_uses_standard_terms():
     assert list(check_help(programs.tool())) == []
 
