@@ -12,7 +12,7 @@ Row = tuple[str, Callable[[Any], str | None], Any, *tuple[pytest.MarkDecorator, 
 ONLY_JAVA = pytest.mark.slow(reason="has only Java members: it shows that the scenario is right, and runs no Oxkeeper", minutes=0.3)
 MORE_JAVA = pytest.mark.slow(reason="its JVMs do not fit into the time of CI, which runs similar scenarios with Java", minutes=0.4)
 OTHER_JAVA = pytest.mark.slow(reason="repeats a scenario of CI with another release of Java", minutes=0.3)
-OLDER_RELEASE = pytest.mark.slow(reason="compiles a release before the last one", minutes=3)
+OLDER_RELEASE = pytest.mark.slow(reason="compiles a release before the last one", minutes=13)
 
 
 def needs_of(kind: str) -> list[pytest.MarkDecorator]:

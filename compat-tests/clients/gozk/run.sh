@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # go-zookeeper's own integration tests, as published, each of which starts `zkServer.sh start-foreground zoo.cfg`: here the
 # server under test. Arguments: names of tests (default: all). Tests that are left out: deselected.txt.
-# scenario: needs=go minutes=6 slow="one of its tests takes four minutes on a debug build"
+# scenario: needs=go minutes=6 slow="one of its tests takes minutes on a debug build"
 . "$(dirname "$0")/../../lib/common.sh"
 VERSION=v1.0.4
 begin gozk 600
