@@ -2,7 +2,7 @@
 //! digest. Recovery, the leader and learners all use this decoder.
 
 use super::acl::Acl;
-use super::{OpCode, Zxid};
+use super::{ErrorCode, OpCode, Zxid};
 use crate::wire::jute::{Buffer, Decode, DecodeError, Encode, List, Reader, Text, put_length};
 
 /// The version of the tree digest that is written.
@@ -110,7 +110,7 @@ pub enum Txn<'a> {
     },
     /// Records a failed request: error (-1).
     Error {
-        /// The number of the [`ErrorCode`](super::ErrorCode).
+        /// The number of the [`ErrorCode`].
         err: i32,
     },
     /// Records a version check in a multi, and changes nothing: check (13).
@@ -212,13 +212,24 @@ impl<'a> Txn<'a> {
                     if !op.is_multi_member() {
                         return Err(DecodeError::Type(op.0));
                     }
-                    let mut body = Reader::unlimited(reader.buffer()?.unwrap_or_default());
-                    items.push((op, Txn::decode(op, &mut body)?));
+                    items.push((op, Txn::decode_part(op, reader.buffer()?.unwrap_or_default())?));
                 }
                 Txn::Multi(items)
             }
             other => return Err(DecodeError::Type(other.0)),
         })
+    }
+
+    /// Reads one operation of a multi.
+    ///
+    /// When a Java server applies a failed multi, it changes the type of the rolled-back operations to `error` and keeps
+    /// their bodies (`DataTree.processTxn`). It may log or send the record afterwards. Such a body begins with a path,
+    /// so it is longer than an error code.
+    fn decode_part(op: OpCode, body: &'a [u8]) -> Result<Self, DecodeError> {
+        if op == OpCode::ERROR && body.len() > size_of::<i32>() {
+            return Ok(Txn::Error { err: ErrorCode::OK.0 });
+        }
+        Txn::decode(op, &mut Reader::unlimited(body))
     }
 }
 
@@ -289,6 +300,31 @@ impl<'a> TxnRecord<'a> {
 mod tests {
     use super::*;
     use crate::wire::jute::Encode;
+
+    #[test]
+    fn an_operation_that_java_has_rolled_back_has_no_error_code() {
+        let path = || Some("/".into());
+        let create = |kind| Txn::Create(CreateTxn { path: path(), data: None, acl: None, kind, parent_cversion: 1 });
+        let operations = [
+            (OpCode::CHECK, Txn::Check { path: path(), version: 1 }),
+            (OpCode::DELETE, Txn::Delete { path: path() }),
+            (OpCode::SET_DATA, Txn::SetData { path: path(), data: None, version: 1 }),
+            (OpCode::CREATE, create(CreateKind::Persistent)),
+            (OpCode::CREATE_CONTAINER, create(CreateKind::Container)),
+            (OpCode::CREATE_TTL, create(CreateKind::Ttl(1))),
+        ];
+        let error = |code: ErrorCode| (OpCode::ERROR, Txn::Error { err: code.0 });
+        let multi = |first| Txn::Multi(vec![first, error(ErrorCode::NO_NODE), error(ErrorCode::RUNTIME_INCONSISTENCY)]);
+
+        for operation in operations {
+            let mut bytes = Vec::new();
+            multi(operation).encode(OpCode::MULTI, &mut bytes);
+            // The type of the first operation follows the number of operations.
+            bytes[4..8].copy_from_slice(&OpCode::ERROR.0.to_be_bytes());
+
+            assert_eq!(Txn::decode(OpCode::MULTI, &mut Reader::unlimited(&bytes)), Ok(multi(error(ErrorCode::OK))));
+        }
+    }
 
     #[test]
     fn a_digest_behind_an_empty_close_session_is_not_a_list_of_paths() {
