@@ -14,7 +14,7 @@ use crate::state::engine::Divergence;
 use crate::state::tree::{Fingerprint, Tree};
 use crate::telemetry::metrics::{self, Readings};
 use crate::wire::proto::Zxid;
-use crate::wire::proto::txn::{DIGEST_VERSION, TxnRecord};
+use crate::wire::proto::txn::TxnRecord;
 use std::collections::VecDeque;
 
 /// One digest is kept for this many transactions (`DataTree.DIGEST_LOG_INTERVAL`).
@@ -106,8 +106,7 @@ impl Digests {
     }
 
     fn logged(&self, record: &TxnRecord<'_>) -> Option<u64> {
-        let digest = record.digest.filter(|it| it.version == DIGEST_VERSION && record.header.zxid() > self.synced);
-        digest.map(|digest| digest.tree_digest as u64)
+        record.tree_digest().filter(|_| record.header.zxid() > self.synced)
     }
 
     /// Compares the tree with the digest of the transaction that was just applied, which a Java server may have prepared.

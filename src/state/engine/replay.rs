@@ -150,8 +150,7 @@ impl Restore for Replay {
             return;
         }
         let of_snapshot = self.expected.take();
-        let logged = record.digest.filter(|digest| digest.version == DIGEST_VERSION);
-        let logged = logged.map(|digest| digest.tree_digest as u64);
+        let logged = record.tree_digest();
         if of_snapshot.is_some() {
             self.exact = true;
         } else if !self.exact && logged == Some(self.tree.digest()) {

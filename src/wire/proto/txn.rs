@@ -286,6 +286,17 @@ impl<'a> TxnRecord<'a> {
         Ok(TxnRecord { header, txn, digest })
     }
 
+    /// The digest that the tree must have after this transaction, if the record has one that can be compared.
+    ///
+    /// A Java learner with `closeSessionTxn.enabled=false` takes the first 12 bytes of a closeSession's path list for
+    /// the digest, and logs and sends them as such (`SerializeUtils.deserializeTxn`). The number of paths becomes the
+    /// version, and the fifth byte of the digest is the slash of the first path.
+    pub(crate) fn tree_digest(&self) -> Option<u64> {
+        let digest = self.digest.filter(|digest| digest.version == DIGEST_VERSION)?.tree_digest;
+        let is_path_list = self.txn == Txn::CloseSession { paths: None } && digest.to_be_bytes()[4] == b'/';
+        (!is_path_list).then_some(digest.cast_unsigned())
+    }
+
     /// Appends header, body and digest.
     pub fn encode(&self, out: &mut Vec<u8>) {
         self.header.encode(out);

@@ -244,14 +244,14 @@ impl Files {
                     return;
                 }
                 // The snapshot may cover damage before the first replayed record. A digest shows whether it does.
-                let may_lack_more = is_after_damage && !(last == start && record.digest.is_some());
+                let may_lack_more = is_after_damage && !(last == start && record.tree_digest().is_some());
                 if zxid > last.next() && (may_lack_more || !self.may_skip(last, zxid)) {
                     problems.push(format!("{}: transactions between {last} and {zxid} are missing", name_of(path)));
                     return is_over = true;
                 }
                 replay.replay(record, body);
-                has_digests |= record.digest.is_some();
-                is_confirmed |= record.digest.is_some_and(|digest| digest.tree_digest as u64 == replay.tree.digest());
+                has_digests |= record.tree_digest().is_some();
+                is_confirmed |= record.tree_digest() == Some(replay.tree.digest());
                 (last, time_ms, is_after_damage) = (last.max(zxid), Some(record.header.time_ms), false);
             });
         }

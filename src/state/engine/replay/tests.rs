@@ -37,6 +37,28 @@ fn replayed<'a>(mut replay: Replay, records: impl IntoIterator<Item = &'a TxnRec
 }
 
 #[test]
+fn a_path_list_that_java_has_taken_for_a_digest_is_no_mismatch() {
+    let zxid = Zxid::new(1, 2);
+    let header = TxnHeader { client_id: 1, cxid: 2, zxid: zxid.0, time_ms: 5, op: OpCode::CLOSE_SESSION.0 };
+    let mismatches_after = |txn, digest| {
+        let mut bytes = Vec::new();
+        TxnRecord { header, txn, digest }.encode(&mut bytes);
+        // With `closeSessionTxn.enabled=false`, Java keeps the header and as many bytes as a digest has.
+        bytes.truncate(32 + 12);
+
+        let mut replay = replayed(empty(), &log_of(&[(1, "/a", 0)]));
+        replay.replay(&TxnRecord::decode(&bytes).unwrap(), &bytes);
+        replay.digest_mismatches
+    };
+
+    let paths = Some(vec![Some("/lock-1".into()), Some("/lock-2".into())]);
+    assert_eq!(mismatches_after(Txn::CloseSession { paths }, None), 0);
+
+    let wrong = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 7 << 32 });
+    assert_eq!(mismatches_after(Txn::CloseSession { paths: None }, wrong), 1);
+}
+
+#[test]
 fn a_gap_at_the_end_of_an_epoch_shows_after_the_empty_snapshot() {
     let log = log_of(&[(1, "/a", 0), (1, "/b", 0), (2, "/c", 0), (2, "/d", 0)]);
     let whole = replayed(empty(), &log);
