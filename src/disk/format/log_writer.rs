@@ -147,8 +147,12 @@ impl<D: Disk> LogWriter<D> {
         self.pending.push_shared(body);
     }
 
+    fn is_out_of_order(&self, zxid: Zxid) -> bool {
+        self.last.is_some_and(|last| zxid <= last)
+    }
+
     fn count_record(&mut self, zxid: Zxid, body: &[u8]) {
-        if self.last.is_some_and(|last| zxid <= last) {
+        if self.is_out_of_order(zxid) {
             tracing::warn!(%zxid, last = %self.last.unwrap_or_default(), "transaction logged out of order");
         }
         if self.pending.is_empty() {
@@ -188,6 +192,8 @@ impl<D: Disk> LogWriter<D> {
     /// Commits and closes the current file. The next record begins a new one.
     pub fn roll(&mut self) -> Result<(), StoreError> {
         self.commit()?;
+        // The log may be truncated before the next record.
+        self.last = None;
         self.close_current(true)
     }
 
@@ -390,5 +396,25 @@ impl LogStats {
                 "fsync-ing the write ahead log took long, which delays every write; is the disk shared?"
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::SimDisk;
+
+    #[test]
+    fn a_zxid_may_be_logged_again_after_the_log_was_closed() {
+        let (disk, dirs) = (SimDisk::new(0), Dirs::new("/data".as_ref(), None));
+        dirs.open(&disk, true).unwrap();
+        let mut writer = LogWriter::new(&disk, &dirs, LogOptions::default());
+
+        writer.append(Zxid(1), &[0; 32]);
+        writer.roll_over().unwrap();
+        assert!(writer.is_out_of_order(Zxid(1)));
+
+        writer.roll().unwrap();
+        assert!(!writer.is_out_of_order(Zxid(1)));
     }
 }
