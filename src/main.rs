@@ -4,7 +4,7 @@ use oxkeeper::config::{Config, SystemProperties};
 use oxkeeper::server::{Server, ServerError};
 use oxkeeper::{log_output, raise_open_file_limit, spawn_thread, systemd};
 use rustix::process::{Resource, getrlimit};
-use std::ffi::OsString;
+use std::ffi::{CStr, OsString};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -17,7 +17,15 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 // SAFETY: jemalloc declares this weak symbol as a pointer to a C string, which is what this reference is.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
-static ALLOCATOR_OPTIONS: &[u8; 35] = b"narenas:4,max_background_threads:1\0";
+static ALLOCATOR_OPTIONS: &u8 = &ALLOCATOR_OPTION_TEXT.to_bytes_with_nul()[0];
+
+/// With transparent huge pages, the kernel refills each 2 MB region that still holds one znode. The memory budget would
+/// count those pages, and refuse writes to an almost empty tree. On other systems, jemalloc rejects that option.
+const ALLOCATOR_OPTION_TEXT: &CStr = if cfg!(target_os = "linux") {
+    c"narenas:4,max_background_threads:1,thp:never"
+} else {
+    c"narenas:4,max_background_threads:1"
+};
 
 fn main() -> ExitCode {
     #[cfg(target_env = "gnu")]
@@ -227,6 +235,26 @@ mod tests {
     #[test]
     fn the_allocator_has_four_arenas_on_any_host() {
         assert_eq!(tikv_jemalloc_ctl::opt::narenas::read().unwrap(), 4);
+    }
+
+    #[test]
+    fn the_allocator_asks_for_no_transparent_huge_pages() {
+        let setting = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+        if !setting.is_ok_and(|setting| !setting.contains("[never]")) {
+            return eprintln!("skipped: this kernel has no transparent huge pages");
+        }
+
+        let memory = vec![1u8; 8 << 20];
+        let holds_memory = |line: &str| {
+            let range = line.split(' ').next().and_then(|range| range.split_once('-'));
+            let address = |text| usize::from_str_radix(text, 16).unwrap();
+            range.is_some_and(|(start, end)| (address(start)..address(end)).contains(&memory.as_ptr().addr()))
+        };
+
+        let mappings = std::fs::read_to_string("/proc/self/smaps").unwrap();
+        let mut lines = mappings.lines().skip_while(|line| !holds_memory(line));
+        let flags = lines.find(|line| line.starts_with("VmFlags:")).unwrap();
+        assert!(flags.split(' ').any(|flag| flag == "nh"), "{flags}");
     }
 
     #[test]
