@@ -21,11 +21,13 @@ use std::sync::Arc;
 /// The response to a request that may result from DNS rebinding.
 pub(super) const HOST_REJECTED: &str = "Host header rejected to prevent DNS rebinding: on the server's own machine, use localhost, its host name or an IP address";
 
-/// Whether a request from loopback has a foreign name in its Host header. A website can make its own name resolve to
+/// Whether a request over loopback has a foreign name in its Host header. A website can make its own name resolve to
 /// this machine (DNS rebinding), and a local browser then lets it read the responses. A request without a Host header
 /// is not from a browser, and passes.
 pub(super) fn may_be_dns_rebinding(request: &Request) -> bool {
-    let from_here = request.extensions().get::<Peer>().is_some_and(|peer| peer.address.is_loopback());
+    // The sidecar of a service mesh passes remote callers on from a loopback address, but to the pod's address.
+    let is_loopback = |peer: &Peer| peer.address.is_loopback() && peer.local_address.is_loopback();
+    let from_here = request.extensions().get().is_some_and(is_loopback);
     let Some(host) = request.headers().get(header::HOST).filter(|_| from_here) else { return false };
     let host = host.to_str().ok().and_then(|host| host.parse::<Authority>().ok());
     !host.is_some_and(|host| {

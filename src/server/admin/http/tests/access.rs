@@ -1,6 +1,7 @@
 //! The table of routes, callers and configurations. Requests go straight to the router, so a caller can have any address.
 
-use super::super::{Peer, commands::own_commands, routes::router};
+use super::super::routes::{may_be_dns_rebinding, router};
+use super::super::{Peer, commands::own_commands};
 use super::*;
 use crate::telemetry::admin::commands::all;
 use crate::wire::proto::acl::{ALL, READ};
@@ -182,4 +183,17 @@ fn the_table_has_every_route() {
     let listed =
         ROUTES.iter().flat_map(|(.., routes)| routes.split_whitespace()).filter_map(|route| route.split('?').next());
     assert_eq!(BTreeSet::from_iter(paths.chain(commands)), listed.collect());
+}
+
+#[test]
+fn only_a_connection_within_loopback_can_be_dns_rebinding() {
+    let is_suspect = |from: &str, to: &str| {
+        let peer = Peer { address: from.parse().unwrap(), local_address: to.parse().unwrap() };
+        let request = hyper::Request::builder().header("host", "zookeeper.example:8080").extension(peer);
+        may_be_dns_rebinding(&request.body(Body::empty()).unwrap())
+    };
+
+    assert!(is_suspect("127.0.0.1", "127.0.0.1") && is_suspect("::1", "::1"));
+    assert!(!is_suspect("127.0.0.6", "192.0.2.1"), "a sidecar");
+    assert!(!is_suspect("192.0.2.2", "192.0.2.1"), "another host");
 }
