@@ -24,6 +24,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+/// A peer that has sent this many bytes on a refused connection counts as still sending.
+const UNREAD_MAX: u64 = 1 << 20;
+
 /// Attempts at binding unless `electionPortBindRetry` says otherwise.
 const BIND_ATTEMPTS: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
@@ -285,7 +288,11 @@ impl Shared {
 
         let arrived = Instant::now();
         if let Err(duplicate) = self.peers.claim_id(peer, from.ip(), || self.table.holder(peer)) {
-            if peer > self.peers.me || self.table.note_ignored_greeting(peer, arrived) {
+            // A member may abandon a connection and dial again, and the earlier one may be handled last. A larger id
+            // keeps open the connection that it uses. A smaller id closes every one, so only a repetition is proof.
+            let is_second_process =
+                if peer > self.peers.me { is_open(&socket) } else { self.table.note_ignored_greeting(peer, arrived) };
+            if is_second_process {
                 let port = greeting.addresses.first().and_then(|address| address.rsplit_once(':')?.1.parse().ok());
                 let port = port.filter(|_| duplicate.connected == duplicate.refused);
                 self.peers.report_duplicate(Duplicate { port, ..duplicate });
@@ -318,6 +325,15 @@ impl Shared {
             self.read(peer, from.ip(), &socket);
         }
         Ok(())
+    }
+}
+
+/// Whether the peer still has its end open. Discards what it has sent, so the connection cannot be used afterwards.
+fn is_open(socket: &TcpStream) -> bool {
+    let unread = socket.set_nonblocking(true).and_then(|()| io::copy(&mut socket.take(UNREAD_MAX), &mut io::sink()));
+    match unread {
+        Ok(bytes) => bytes == UNREAD_MAX,
+        Err(error) => error.kind() == io::ErrorKind::WouldBlock,
     }
 }
 

@@ -344,3 +344,27 @@ fn a_second_process_with_a_voters_id_gets_in_only_once_the_first_is_silent() {
     moved.write_all(&framed(&looking(3))).unwrap();
     assert_eq!(votes.recv_timeout(TIMEOUT), Ok((2, 3)));
 }
+
+#[test]
+fn a_connection_that_a_voter_has_abandoned_is_no_second_process() {
+    let Pair { election, votes, port, peer: _peer, _dir } = pair();
+    let mut real = greet(port, 2);
+    let mut vote = || {
+        real.write_all(&framed(&looking(1))).unwrap();
+        assert_eq!(votes.recv_timeout(TIMEOUT), Ok((2, 1)));
+    };
+    vote();
+
+    let mut abandoned = greet(port, 2);
+    abandoned.write_all(&framed(&looking(2))).unwrap();
+    abandoned.shutdown(std::net::Shutdown::Write).unwrap();
+
+    // The server closes the connection after its verdict.
+    abandoned.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
+    let deadline = Instant::now() + TIMEOUT;
+    while abandoned.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
+        assert!(Instant::now() < deadline);
+        vote();
+    }
+    assert!(election.shared.peers.duplicates().is_empty());
+}
