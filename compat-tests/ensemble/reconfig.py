@@ -121,6 +121,21 @@ def watched(ensemble, through):
     return client
 
 
+def clients_write_on(kinds):
+    """A follower that is removed and added again goes on following. Its clients keep their connections."""
+    with Dynamic(kinds) as ensemble:
+        for id in kinds:
+            ensemble.write(id, [ensemble.line(n) for n in kinds])
+        ensemble.start_led_by_3()
+
+        clients = []
+        for change in {"leaving": "1"}, {"joining": ensemble.line(1)}:
+            clients.append(Client(ensemble.client(1), timeout_ms=IDLE_MS, wait=REPLY_SECONDS))
+            ensemble.reconfig(3, **change)
+            paths = [client.create("/written-", flags=2) for client in clients]
+        return f"{len(paths)} clients"
+
+
 def one_three_five_three(kinds):
     """From one server to five and back to three, under load; at the end the leader is removed."""
     # The session is not heard until the end. No member falls silent here, so syncLimit is the usual 10 s.
@@ -447,6 +462,8 @@ test = scenarios([
     ("java-hears-a-modest-vote", hears_a_modest_vote, {1: "java", 2: "java", 3: "java"}, ONLY_JAVA),
     ("ox-hears-a-modest-vote", hears_a_modest_vote, OX3),
     ("ox-1-3-5-3", one_three_five_three, OX5, pytest.mark.smoke),
+    ("ox-clients-write-on", clients_write_on, OX3),
+    ("java-clients-write-on", clients_write_on, {1: "java", 2: "java", 3: "java"}, ONLY_JAVA),
     ("ox-ports-change", ports_change, OX3),
     ("ox-roles-change", roles_change, OX3),
     ("ox-killed-between", killed_between, OX3),

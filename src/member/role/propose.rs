@@ -236,7 +236,7 @@ impl Leading {
         let mut batch = Batch::new(requests().map(|(request, _)| request.body.len()), cx.now.us);
         let prepare = |tree: &Tree| {
             for (request @ ForwardedRequest { session, xid, op, body }, identities) in requests() {
-                let error = self.admit_forwarded(&request, owner, &mut engine.sessions, ensemble, cx);
+                let error = self.admit_forwarded(&request, link, owner, &mut engine.sessions, ensemble, cx);
                 self.share_synced_voters(op, engine);
                 batch.prepare(tree, engine, &engine_request(session, xid, op, body, identities, cx), error);
             }
@@ -255,6 +255,7 @@ impl Leading {
     fn admit_forwarded(
         &self,
         request: &ForwardedRequest<'_>,
+        link: LinkId,
         owner: u64,
         sessions: &mut SessionTable,
         ensemble: &Ensemble,
@@ -276,7 +277,8 @@ impl Leading {
             (OpCode::CREATE_SESSION, Err(_)) => Some(ErrorCode::MARSHALLING_ERROR),
             _ if !is_known => Some(ErrorCode::UNIMPLEMENTED),
             (OpCode::CLOSE_SESSION, _) => None,
-            _ => (!sessions.own(session, owner)).then_some(ErrorCode::SESSION_MOVED),
+            _ if sessions.own(session, owner) || self.has_session(link, session, sessions) => None,
+            _ => Some(ErrorCode::SESSION_MOVED),
         }
     }
 
