@@ -8,7 +8,7 @@ import argparse
 import asyncio
 import os
 import random
-import shlex
+import shutil
 import signal
 import sys
 from collections import Counter
@@ -165,8 +165,7 @@ def argument_parser() -> argparse.ArgumentParser:
         epilog="troubles of a plan:\n" + "".join(f"  {kind:16}{text}\n" for kind, text in KINDS.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    server = next(iter(shlex.split(os.environ.get("SERVER_CMD", ""))), None)
-    parser.add_argument("--oxkeeper", type=programs.executable, default=server, metavar="BINARY", help="default: that of SERVER_CMD")
+    parser.add_argument("--oxkeeper", type=programs.executable, metavar="BINARY", help="default: that of SERVER_CMD, or the debug build")
     parser.add_argument("--seed", type=int, help="the seed of the first plan (default: random)")
     parser.add_argument("--plans", type=positive, help=f"the number of plans ({MAIN_TROUBLES}, one for each main trouble)")
     parser.add_argument("--plan", type=Path, action="append", default=[], metavar="PATH", help="run this plan, or a directory of plans; repeatable")
@@ -176,6 +175,18 @@ def argument_parser() -> argparse.ArgumentParser:
     parser.add_argument("--no-shrink", action="store_true", help="do not look for a smaller plan after a failure")
     parser.add_argument("--print", action="store_true", help="print the plans, and run nothing")
     return parser
+
+
+def program_under_test(parser: argparse.ArgumentParser) -> Path:
+    """The results directory keeps a copy of the program, so a command with a wrapper cannot be used."""
+    program, *arguments = programs.under_test().command
+    if arguments != ["server"]:
+        parser.error("SERVER_CMD must have the form 'BINARY server'; or name the program with --oxkeeper")
+
+    path = shutil.which(program)
+    if not path:
+        parser.error(f"{program} is not an executable file; run cargo build, or name the program with --oxkeeper")
+    return Path(path)
 
 
 def main() -> int:
@@ -201,7 +212,7 @@ def main() -> int:
         print("\n".join(f"# {name}\n{plan}" for name, plan in plans.items()))
         return 0
     if not options.oxkeeper and not options.java_only:
-        parser.error("name the program with --oxkeeper or SERVER_CMD")
+        options.oxkeeper = program_under_test(parser)
     if reason := network.obstacle():
         print(f"SKIP calm: {reason}\n0 passed, 0 failed, {len(plans)} skipped")
         return 0
