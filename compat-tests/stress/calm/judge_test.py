@@ -24,6 +24,11 @@ def is_traded(harm: Harm, kind: str, members: list[int], seconds: float, amount:
     return not untraded(PLAN, Outcome([harm], [Injection(kind, members, 3, 2, seconds, amount)], elections), [outcome()])
 
 
+def passes_with(plan: Plan, ours: Outcome, harm: Harm) -> bool:
+    """Whether a run with this one harm passes against a run on Java that has none."""
+    return not untraded(plan, replace(ours, harms=[harm]), [outcome()])
+
+
 class JudgeTest(unittest.TestCase):
     def test_a_printed_plan_can_be_read_again(self) -> None:
         for seed in range(100):
@@ -155,3 +160,56 @@ class JudgeTest(unittest.TestCase):
         self.assertFalse(is_traded(lock, "pause", [3], 2))
         self.assertFalse(is_traded(lock, "kill", [3], 2, elections=1))
         self.assertFalse(is_traded(replace(lock, seconds=33), "pause", [3], 2, elections=1))
+
+
+class LeaderSearchTest(unittest.TestCase):
+    """Confirmations take 2 s on the leader and 4 s on a follower, and a lease allows 3 s."""
+
+    client = Client(1, "go", "write", 10)
+    plan = replace(PLAN, clients=(client,))
+    lag = Injection("lag", [3], 3, 2, 90, 1)
+    ours = Outcome([], [lag])
+    wait = Harm("wait", client.name, at_s=3, seconds=30, member=1, timeout_s=10)
+
+    def test_a_client_may_try_each_member_once_during_the_lag(self) -> None:
+        self.assertTrue(passes_with(self.plan, self.ours, self.wait))
+        for other in (replace(self.wait, seconds=35), replace(self.wait, at_s=0), replace(self.wait, at_s=75)):
+            self.assertFalse(passes_with(self.plan, self.ours, other))
+
+    def test_the_search_excuses_no_expiry(self) -> None:
+        self.assertFalse(passes_with(self.plan, self.ours, replace(self.wait, kind="expired")))
+
+    def test_a_client_need_not_search_if_a_follower_can_give_it_a_lease(self) -> None:
+        self.assertFalse(passes_with(self.plan, self.ours, replace(self.wait, timeout_s=14)))
+        self.assertFalse(passes_with(self.plan, Outcome([], [replace(self.lag, members=[1], amount=2)]), self.wait))
+
+    def test_a_client_of_the_leader_searches_only_after_an_election(self) -> None:
+        everywhere = Outcome([], [replace(self.lag, members=[1, 2, 3])])
+        wait = replace(self.wait, member=3)
+        self.assertFalse(passes_with(self.plan, everywhere, wait))
+
+        elected = replace(everywhere, elections=1)
+        self.assertTrue(passes_with(self.plan, elected, replace(wait, seconds=60)))
+        self.assertFalse(passes_with(self.plan, elected, replace(wait, seconds=65)))
+
+        pinned = replace(self.client, member=3, pinned=True)
+        self.assertFalse(passes_with(replace(PLAN, clients=(pinned,)), elected, replace(wait, subject=pinned.name)))
+
+    def test_a_new_leader_with_fast_links_ends_the_search(self) -> None:
+        self.assertFalse(passes_with(self.plan, replace(self.ours, elections=1), self.wait))
+
+    def test_a_java_member_or_leader_withholds_nothing(self) -> None:
+        self.assertTrue(passes_with(replace(self.plan, java_members=(2,)), self.ours, self.wait))
+        for member in (1, 3):
+            self.assertFalse(passes_with(replace(self.plan, java_members=(member,)), self.ours, self.wait))
+
+    def test_only_a_client_that_cannot_create_its_next_session_waits_for_the_whole_lag(self) -> None:
+        def passes(library: str, observers: int) -> bool:
+            client = replace(self.client, library=library)
+            plan = replace(PLAN, clients=(client,), observers=observers)
+            return passes_with(plan, self.ours, replace(self.wait, subject=client.name, seconds=90))
+
+        # With six members, a handshake may take 1.7 s.
+        self.assertTrue(passes("oneshot", observers=3))
+        self.assertFalse(passes("oneshot", observers=0))
+        self.assertFalse(passes("java", observers=3))

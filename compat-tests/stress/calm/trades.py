@@ -1,9 +1,11 @@
 """The harms that Oxkeeper may cause where Java does not. The predicates use the injected trouble, never a server's own account."""
 
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from harness.aio import SYNC_LIMIT_S
+from harness.session import LIBRARIES
 
 from .outcome import Harm, Injection, Outcome
 from .plan import Plan
@@ -31,6 +33,11 @@ def lagging_round_trips(plan: Plan, lag: Injection, member: int) -> int:
     """A confirmation takes one round trip to the leader, and one from the leader to its quorum."""
     hits_leader = lag.leader in lag.members
     return (member != lag.leader and (member in lag.members or hits_leader)) + (hits_leader or hits_quorum(plan, lag))
+
+
+def lagging_confirmation_s(plan: Plan, lag: Injection, member: int) -> float:
+    """How old the member's confirmations are when they arrive."""
+    return lagging_round_trips(plan, lag, member) * (2 * lag.amount + plan.round_trip_ms / 1000)
 
 
 def hits_quorum(plan: Plan, injection: Injection) -> bool:
@@ -104,9 +111,12 @@ def lease_closes(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     return any(begin <= harm.at_s <= end for begin, end in [*starved, *lapses(plan, outcome, harm, LEASE_CLOSE_SHARE)])
 
 
+def is_pinned(plan: Plan, harm: Harm) -> bool:
+    return any(client.pinned and client.name == harm.subject for client in plan.clients)
+
+
 def known_members(plan: Plan, harm: Harm) -> list[int]:
-    is_pinned = any(client.pinned and client.name == harm.subject for client in plan.clients)
-    return [harm.member] if is_pinned else list(plan.members)
+    return [harm.member] if is_pinned(plan, harm) else list(plan.members)
 
 
 def lease_wait_max_s(plan: Plan, outcome: Outcome, harm: Harm) -> float:
@@ -141,10 +151,45 @@ def lag_prevents_lease(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
         if lag.kind != "lag" or harm.at_s < lag.at_s - HEARTBEATS_S:
             continue
 
-        round_trips = min(lagging_round_trips(plan, lag, member) for member in known_members(plan, harm))
-        age_s = round_trips * (2 * lag.amount + plan.round_trip_ms / 1000)
+        age_s = min(lagging_confirmation_s(plan, lag, member) for member in known_members(plan, harm))
         end_s = lag.at_s + lag.seconds + age_s + RECONNECT_S
         if age_s > LEASE_WAIT_SHARE * harm.timeout_s and harm.at_s + harm.seconds <= end_s:
+            return True
+    return False
+
+
+def leader_search_max_s(plan: Plan, outcome: Outcome, harm: Harm, round_trip_s: float) -> float:
+    """A client tries the members in turn, each for at most its timeout. After an election it begins again."""
+    library = next((LIBRARIES[client.library] for client in plan.clients if client.name == harm.subject), None)
+    if library and not library.resumes:
+        # Even the leader needs a round trip to create the client's next session.
+        handshake_s = harm.timeout_s * (library.handshake_timeout or 1 / len(plan.members))
+        if handshake_s < round_trip_s:
+            return math.inf
+
+    return (1 + outcome.elections) * len(plan.members) * harm.timeout_s + RECONNECT_S
+
+
+def searches_for_leader(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    """Whether the wait falls into a lag under which no Oxkeeper member but the leader gets its confirmations in time."""
+    if harm.member in plan.java_members or is_pinned(plan, harm):
+        return False
+
+    for lag in outcome.injections:
+        if lag.kind != "lag" or lag.leader is None or lag.leader in plan.java_members:
+            continue
+
+        # After an election, the followers are still late only if the lag also hits the new leader.
+        hits_every_leader = all(voter in lag.members for voter in range(1, plan.voters + 1))
+        must_search = hits_every_leader if outcome.elections else harm.member != lag.leader
+        learners = [member for member in plan.members if member != lag.leader and member not in plan.java_members]
+        age_s = min((lagging_confirmation_s(plan, lag, member) for member in learners), default=0)
+        if not must_search or age_s <= LEASE_WAIT_SHARE * harm.timeout_s:
+            continue
+
+        end_s = lag.at_s + lag.seconds + age_s + RECONNECT_S
+        is_within_lag = lag.at_s - HEARTBEATS_S <= harm.at_s and harm.at_s + harm.seconds <= end_s
+        if is_within_lag and harm.seconds <= leader_search_max_s(plan, outcome, harm, lagging_confirmation_s(plan, lag, lag.leader)):
             return True
     return False
 
@@ -207,6 +252,7 @@ TRADES = [
     Trade("wait", "replies wait for a lease", lease_delays),
     Trade("wait", "a Go client whose lease ran out waits for the handshake of a paused member", dials_paused_member),
     Trade("wait", "replies wait until a lag ends, because no member can give so short a lease", lag_prevents_lease),
+    Trade("wait", "a client searches for the leader under a lag, because no follower can give so short a lease", searches_for_leader),
     Trade("closed", "a connection closes because its member rejoins slowly after an early election", rejoins_slowly),
     Trade("wait", "replies wait because their member rejoins slowly after an early election", rejoins_slowly),
 ]
