@@ -213,3 +213,56 @@ class LeaderSearchTest(unittest.TestCase):
         self.assertTrue(passes("oneshot", observers=3))
         self.assertFalse(passes("oneshot", observers=0))
         self.assertFalse(passes("java", observers=3))
+
+
+class LeavingFollowerTest(unittest.TestCase):
+    """Member 1 falls behind by half a second each second, so it is syncLimit behind at 22 s. Its link recovers at 62 s."""
+
+    client = Client(1, "java", "read", 30, pinned=True)
+    plan = replace(PLAN, clients=(client,))
+    trouble = Injection("falling-behind", [1], 3, 2, 60, 2)
+    ours = Outcome([], [trouble], absences=[Absence(1, 22, 48)])
+
+    closed = Harm("closed", client.name, at_s=22, member=1, timeout_s=30)
+    expired = replace(closed, kind="expired", at_s=52)
+    wait = replace(closed, kind="wait", seconds=50)
+
+    def passing(self, plan: Plan, ours: Outcome) -> list[str]:
+        return [harm.kind for harm in (self.closed, self.expired, self.wait) if passes_with(plan, ours, harm)]
+
+    def test_only_a_client_that_knows_no_other_member_may_wait_and_expire(self) -> None:
+        self.assertEqual(self.passing(self.plan, self.ours), ["closed", "expired", "wait"])
+        self.assertEqual(self.passing(PLAN, self.ours), ["closed"])
+
+    def test_the_follower_must_be_that_far_behind(self) -> None:
+        for trouble in (replace(self.trouble, amount=1.5), replace(self.trouble, amount=1), replace(self.trouble, members=[2])):
+            self.assertFalse(self.passing(self.plan, replace(self.ours, injections=[trouble])))
+        self.assertFalse(self.passing(self.plan, replace(self.ours, injections=[replace(self.trouble, kind="behind")])))
+
+    def test_the_follower_must_leave_and_return_in_time(self) -> None:
+        for absences in ([], [Absence(2, 22, 48)], [Absence(1, 15, 55)], [Absence(1, 22, 61)]):
+            self.assertFalse(self.passing(self.plan, replace(self.ours, absences=absences)))
+
+    def test_a_leader_and_a_java_member_must_stay(self) -> None:
+        self.assertFalse(self.passing(self.plan, replace(self.ours, injections=[replace(self.trouble, leader=1)])))
+        self.assertFalse(self.passing(replace(self.plan, java_members=(1,)), self.ours))
+
+    def test_an_observer_must_stay(self) -> None:
+        client = replace(self.client, member=4)
+        ours = Outcome([], [replace(self.trouble, members=[4])], absences=[Absence(4, 22, 48)])
+        for harm in (self.closed, self.expired, self.wait):
+            self.assertFalse(passes_with(replace(PLAN, clients=(client,), observers=1), ours, replace(harm, subject=client.name, member=4)))
+
+    def test_the_harm_must_follow_from_the_absence(self) -> None:
+        others = [
+            replace(self.closed, at_s=15),
+            replace(self.closed, at_s=72),
+            replace(self.closed, kind="failed"),
+            replace(self.closed, kind="shared-lock", seconds=1),
+            replace(self.expired, at_s=35),
+            replace(self.expired, at_s=75),
+            replace(self.wait, at_s=5, seconds=67),
+            replace(self.wait, seconds=56),
+        ]
+        for harm in others:
+            self.assertFalse(passes_with(self.plan, self.ours, harm), harm)

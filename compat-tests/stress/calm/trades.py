@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from harness.aio import SYNC_LIMIT_S
 from harness.session import LIBRARIES
 
-from .outcome import Harm, Injection, Outcome
+from .outcome import Absence, Harm, Injection, Outcome
 from .plan import Plan
 
 LEASE_WAIT_SHARE, LEASE_CLOSE_SHARE = 0.3, 0.6
@@ -26,6 +26,10 @@ TICK_S = 2
 SWEEP_S = 1
 # The rivals look at the locks only from time to time.
 POLLING_S = 1
+# Heartbeats, round trips and retransmissions age a follower's data by up to this much beyond its backlog.
+BACKLOG_MARGIN_S = 1.5
+# A member must synchronize within initLimit.
+INIT_LIMIT_S = 20
 SILENCES = ("pause", "stall", "cut", "mute")
 
 
@@ -238,6 +242,51 @@ def rejoins_slowly(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
     return False
 
 
+def absences_behind(plan: Plan, outcome: Outcome, member: int) -> Iterator[Absence]:
+    """The absences of a follower that begin when a trouble has put it syncLimit behind, and end soon after that trouble."""
+    if member > plan.voters or member in plan.java_members:
+        return
+
+    for trouble in outcome.injections:
+        if trouble.kind != "falling-behind" or trouble.amount <= 1 or member not in trouble.members or member == trouble.leader:
+            continue
+
+        behind_at_s = trouble.at_s + (SYNC_LIMIT_S - BACKLOG_MARGIN_S) / (1 - 1 / trouble.amount)
+        end_s = trouble.at_s + trouble.seconds
+        for absence in outcome.absences:
+            begins_behind = behind_at_s <= absence.at_s <= end_s + CATCH_UP_S
+            if absence.member == member and begins_behind and absence.at_s + absence.seconds <= end_s + INIT_LIMIT_S:
+                yield absence
+
+
+def leaving_follower_closes(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    return any(abs(harm.at_s - absence.at_s) <= POLLING_S for absence in absences_behind(plan, outcome, harm.member))
+
+
+def leaving_follower_expires(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    """The client's last ping may be a third of the timeout old when its only member leaves."""
+    if not is_pinned(plan, harm):
+        return False
+
+    for absence in absences_behind(plan, outcome, harm.member):
+        earliest_s = absence.at_s - POLLING_S + 2 / 3 * harm.timeout_s
+        if earliest_s <= harm.at_s <= absence.at_s + absence.seconds + RECONNECT_S:
+            return True
+    return False
+
+
+def leaving_follower_delays(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
+    """A write may have waited for syncLimit when the follower leaves. A client whose session has expired reconnects twice."""
+    if not is_pinned(plan, harm):
+        return False
+
+    for absence in absences_behind(plan, outcome, harm.member):
+        latest_s = absence.at_s + absence.seconds + 2 * RECONNECT_S
+        if absence.at_s - SYNC_LIMIT_S <= harm.at_s and absence.at_s <= harm.at_s + harm.seconds <= latest_s:
+            return True
+    return False
+
+
 @dataclass(frozen=True)
 class Trade:
     kind: str
@@ -255,6 +304,9 @@ TRADES = [
     Trade("wait", "a client searches for the leader under a lag, because no follower can give so short a lease", searches_for_leader),
     Trade("closed", "a connection closes because its member rejoins slowly after an early election", rejoins_slowly),
     Trade("wait", "replies wait because their member rejoins slowly after an early election", rejoins_slowly),
+    Trade("closed", "a connection closes because its follower is syncLimit behind", leaving_follower_closes),
+    Trade("expired", "a session expires because its client knows only a follower that is syncLimit behind", leaving_follower_expires),
+    Trade("wait", "a client waits because it knows only a follower that is syncLimit behind", leaving_follower_delays),
 ]
 
 
