@@ -1,0 +1,64 @@
+"""Runs the campaign beside Java on the stored plans, on two seeds that show trades, and on CALM_PLANS seeds from CALM_FROM."""
+
+import itertools
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from harness import network, programs
+
+from .draw import draw
+from .expected import EXPECTED_FAILURES
+
+# On two cores, the campaign runs all plans of a batch at the same time.
+BATCH_PLANS = 7
+STORED_PLANS = Path(__file__).with_name("plans")
+# The search for the leader under a lag, and a follower that is syncLimit behind.
+TRADE_SEEDS = [92000033, 92000034]
+
+pytestmark = [pytest.mark.java, pytest.mark.root, pytest.mark.oxkeeper, pytest.mark.needs("ip", "cc"), pytest.mark.load("all")]
+
+
+def batch(name: str, plans: int, *arguments: str) -> object:
+    slow = pytest.mark.slow(reason="runs each plan on Oxkeeper and on Java in real time, and needs a quiet machine", minutes=3 + plans)
+    return pytest.param(arguments, id=name, marks=slow)
+
+
+def seed_batch(seeds: list[int]) -> object:
+    name = f"seeds-{seeds[0]}-{seeds[-1]}" if len(seeds) > 1 else f"seed-{seeds[0]}"
+    return batch(name, len(seeds), "--seed", str(seeds[0]), "--plans", str(len(seeds)))
+
+
+def has_expected_failure(seed: int) -> bool:
+    return any(failure.plan == draw(seed) for failure in EXPECTED_FAILURES)
+
+
+def batches() -> Iterator[object]:
+    yield batch("stored", len(list(STORED_PLANS.glob("*.toml"))), "--plan", str(STORED_PLANS))
+    yield seed_batch(TRADE_SEEDS)
+
+    first = int(os.environ.get("CALM_FROM") or 0)
+    count = int(os.environ.get("CALM_PLANS") or 26)
+    # An expected failure must not hide that the plans beside it have passed.
+    for _, group in itertools.groupby(range(first, first + count), has_expected_failure):
+        seeds = list(group)
+        for start in range(0, len(seeds), BATCH_PLANS):
+            yield seed_batch(seeds[start:start + BATCH_PLANS])
+
+
+@pytest.mark.parametrize("arguments", list(batches()))
+def test_no_worse_than_java(arguments: tuple[str, ...]) -> None:
+    if reason := network.obstacle():
+        pytest.skip(reason)
+
+    campaign = subprocess.run([programs.ROOT / "scripts/campaign", "calm", *arguments], stdout=subprocess.PIPE, text=True, check=False)
+    print(campaign.stdout)
+
+    failures = re.findall(r"^FAIL (.*)", campaign.stdout, re.MULTILINE)
+    assert campaign.returncode == 0, "; ".join(failures) or "the campaign did not finish"
+
+    if reasons := re.findall(r"^ +expected failure: (.*)", campaign.stdout, re.MULTILINE):
+        pytest.xfail("; ".join(reasons))
