@@ -27,6 +27,8 @@ pub mod sequences;
 mod single_faults;
 mod size;
 #[cfg(test)]
+mod story;
+#[cfg(test)]
 mod tests;
 mod world;
 

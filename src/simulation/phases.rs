@@ -204,7 +204,7 @@ impl World {
             || self.history.is_cleaned_up() && self.all_processes(|p| p.member.engine().local_sessions.is_empty())
     }
 
-    fn is_settled(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
         let last = if self.history.is_single() { self.history.last() } else { self.checker.files(0).last() };
         self.serves()
             && (0..self.nodes.len()).all(|n| self.checker.files(n).last() == last)

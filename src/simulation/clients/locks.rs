@@ -28,7 +28,7 @@ impl Liveness {
 }
 
 impl World {
-    fn is_within_read_timeout(&self, c: usize) -> bool {
+    pub(super) fn is_within_read_timeout(&self, c: usize) -> bool {
         self.now - self.clients[c].liveness.received_at < self.clients[c].timeout_ms * 2 / 3
     }
 

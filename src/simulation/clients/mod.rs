@@ -3,7 +3,7 @@
 //!
 //! This file has their connections and sessions. `workload` and `mover` choose the requests, `requests` encodes them,
 //! and `replies`, `watches` and `locks` check what comes back. In the mild mode, `application` acts for a client, by the
-//! rules in `libraries`.
+//! rules in `libraries`. In a story, `script` does.
 
 mod application;
 mod draws;
@@ -13,11 +13,15 @@ mod locks;
 mod mover;
 mod replies;
 mod requests;
+#[cfg(test)]
+mod script;
 mod watches;
 mod workload;
 
 pub use application::{Burst, Habits};
 pub use libraries::Library;
+#[cfg(test)]
+pub use requests::Request;
 pub use requests::{PING_XID, Write, acl, private_acl};
 
 use super::driver::Task;
@@ -138,6 +142,9 @@ pub struct Client {
     synced: Option<Zxid>,
     /// The index in `History::seen` of its last watch event.
     last_event: usize,
+    /// The client of a story keeps the frames that it has received after its handshake.
+    #[cfg(test)]
+    replies: Option<Vec<Vec<u8>>>,
 }
 
 impl Client {
@@ -320,6 +327,8 @@ impl World {
                 self.clients[c].traffic.received_at = self.now;
                 let frame = reader.buffer().expect("whole frames").expect("a length");
                 let mode = served_in.expect("set before the first reply");
+                #[cfg(test)]
+                self.clients[c].keep_reply(frame);
                 match self.clients[c].is_ready {
                     true => self.receive_reply(c, frame),
                     false => self.receive_connect_response(c, frame, mode),

@@ -1,0 +1,178 @@
+//! The stories. Each name begins with the id of its invariant. The tests at the end show that each story can fail.
+
+use super::Story;
+use super::clients::{create, create_ephemeral};
+use super::plan::SESSION_TIMEOUT_MS;
+use crate::member::Mode;
+use crate::mutant::{self, Mutant};
+use crate::simulation::clients::Request;
+
+#[test]
+fn d1_an_acknowledged_write_survives_the_crash_of_the_leader() {
+    // The member that misses the write has the higher id, which wins an election between equal logs.
+    let (mut story, leader, [follower, lagging]) = Story::begin();
+    let writer = story.connect(leader);
+
+    story.stop(lagging);
+    story.call(writer, create("/a", "acknowledged"));
+    story.crash(leader);
+    story.crash(follower);
+
+    story.start(follower);
+    story.start(lagging);
+    assert_eq!(story.elect(&[follower, lagging]), follower);
+
+    let reader = story.connect(lagging);
+    assert_eq!(story.read(reader, "/a"), Ok("acknowledged".into()));
+    story.end();
+}
+
+#[test]
+fn d10_a_proposal_that_only_a_cut_off_leader_has_logged_is_truncated() {
+    let (mut story, leader, followers) = Story::begin();
+    let writer = story.connect(leader);
+    let committed = story.last_logged(leader);
+
+    story.cut_off(leader);
+    story.send(writer, create("/a", "only proposed"));
+    story.wait_until("the leader has logged the proposal", |story| story.last_logged(leader) > committed);
+    story.elect(&followers);
+
+    // A start applies the whole log.
+    story.stop(leader);
+    story.start(leader);
+    story.wait_until("the old leader runs", |story| story.process(leader).is_some());
+    assert_eq!(story.data(leader, "/a"), Some("only proposed".into()));
+
+    story.heal();
+    story.wait_until("the old leader follows", |story| story.role(leader) == Some(Mode::Following));
+    assert_eq!(story.data(leader, "/a"), None);
+    assert_eq!(story.last_logged(leader), committed);
+    story.end();
+}
+
+#[test]
+fn h1_a_wiped_member_and_a_lagging_one_wait_for_the_member_that_has_the_write() {
+    let (mut story, leader, [wiped, lagging]) = Story::begin();
+    let writer = story.connect(leader);
+    story.call(writer, create("/before", "on all members"));
+    // The members record that their peers have data.
+    story.wait(1_000);
+
+    story.stop(lagging);
+    story.call(writer, create("/a", "on two members"));
+    story.stop(leader);
+    story.stop(wiped);
+    story.wipe(wiped);
+
+    story.start(wiped);
+    story.start(lagging);
+    story.wait(10_000);
+    assert_eq!([story.role(wiped), story.role(lagging)], [None, None]);
+
+    story.start(leader);
+    story.elect(&[leader, wiped, lagging]);
+    let reader = story.connect(wiped);
+    assert_eq!(story.read(reader, "/a"), Ok("on two members".into()));
+    story.end();
+}
+
+#[test]
+fn lease_1_a_cut_off_lock_owner_is_disconnected_before_its_lock_expires() {
+    let (mut story, leader, [follower, _]) = Story::begin();
+    let owner = story.connect(follower);
+    let rival = story.connect(leader);
+    story.call(owner, create_ephemeral("/lock", "owner"));
+
+    // The member freezes just before it would close the connection, so only the owner's read timeout is left.
+    story.cut_off(follower);
+    story.wait(SESSION_TIMEOUT_MS * 55 / 100);
+    story.pause(follower, SESSION_TIMEOUT_MS);
+
+    story.wait_until("the owner is disconnected", |story| !story.is_connected(owner));
+    assert_eq!(story.read(rival, "/lock"), Ok("owner".into()));
+
+    story.wait_until("the lock has expired", |story| story.data(leader, "/lock").is_none());
+    story.call(rival, create_ephemeral("/lock", "rival"));
+    story.end();
+}
+
+#[test]
+fn d14_a_held_write_takes_effect_once_across_a_leader_change() {
+    let (mut story, leader, [follower, other]) = Story::begin();
+    let writer = story.connect(follower);
+    let committed = story.last_logged(follower);
+
+    // The follower logs the proposal, and the leader stops before it can commit it.
+    story.cut_off(other);
+    let write = story.send(writer, create("/a", "once"));
+    story.wait_until("the follower has logged the proposal", |story| story.last_logged(follower) > committed);
+    story.stop(leader);
+    story.heal();
+
+    // A second execution would give NODE_EXISTS, and a closed connection CONNECTION_LOSS.
+    assert_eq!(story.reply(write).err(), None);
+    assert_eq!(story.read(writer, "/a"), Ok("once".into()));
+    story.end();
+}
+
+#[test]
+fn d14_a_read_after_sync_on_a_deposed_leader_is_not_stale() {
+    let (mut story, deposed, followers) = Story::begin();
+    let reader = story.connect(deposed);
+
+    // The leader wakes up within the reader's lease, and no member can tell it that it was replaced.
+    story.cut_off(deposed);
+    story.pause(deposed, SESSION_TIMEOUT_MS / 4);
+    let leader = story.elect(&followers);
+    let writer = story.connect(leader);
+    story.call(writer, create("/a", "new"));
+
+    assert_eq!(story.role(deposed), Some(Mode::Leading));
+    let sync = story.send(reader, Request::Sync);
+    story.wait(SESSION_TIMEOUT_MS / 8);
+    story.heal();
+
+    assert_eq!(story.reply(sync).err(), None);
+    assert_eq!(story.read(reader, "/a"), Ok("new".into()));
+    story.end();
+}
+
+#[test]
+fn a_story_finds_a_vote_that_ignores_the_log() {
+    fails_with(Mutant::VoteIgnoresLog, d1_an_acknowledged_write_survives_the_crash_of_the_leader);
+}
+
+#[test]
+fn a_story_finds_a_truncation_that_keeps_the_tree() {
+    fails_with(Mutant::UncommittedTreeKept, d10_a_proposal_that_only_a_cut_off_leader_has_logged_is_truncated);
+}
+
+#[test]
+fn a_story_finds_an_empty_voter_that_counts() {
+    fails_with(Mutant::EmptyVoterCounts, h1_a_wiped_member_and_a_lagging_one_wait_for_the_member_that_has_the_write);
+}
+
+#[test]
+fn a_story_finds_an_answer_without_a_lease() {
+    fails_with(Mutant::AnswersUntilClose, lease_1_a_cut_off_lock_owner_is_disconnected_before_its_lock_expires);
+}
+
+#[test]
+fn a_story_finds_a_repeated_held_write() {
+    fails_with(Mutant::HeldWriteRepeated, d14_a_held_write_takes_effect_once_across_a_leader_change);
+}
+
+#[test]
+fn a_story_finds_a_sync_without_a_quorum() {
+    fails_with(Mutant::SyncUnconfirmed, d14_a_read_after_sync_on_a_deposed_leader_is_not_stale);
+}
+
+#[track_caller]
+fn fails_with(bug: Mutant, story: fn()) {
+    mutant::choose(Some(bug));
+    let outcome = std::panic::catch_unwind(story);
+    mutant::choose(None);
+
+    assert!(outcome.is_err(), "the story passes although {}", bug.text());
+}
