@@ -1,5 +1,6 @@
 //! What a run counts: the faults that it injected, and the situations that it reached. A long run fails if a counter
 //! stays at zero, because the checkers then had nothing to check. A name that begins with a mode occurs only in that mode.
+//! One that begins with `trade: ` counts an accepted harm, which need not occur.
 
 macro_rules! counters {
     ($(#[$doc:meta])* $kind:ident, $names:ident: $($name:ident = $text:literal,)*) => {
@@ -135,4 +136,5 @@ counters! {
     SlowElection = "mild: leader dies while round trips take over a second",
     MildElection = "mild: leader elected early",
     MildSilentDeath = "mild: client dies without closing its socket",
+    EarlyElectionTrade = "trade: lagging observer's client disconnected after an early election",
 }

@@ -17,6 +17,7 @@ struct Counter {
 impl Counter {
     fn new(name: &'static str, chosen_mode: Option<Mode>) -> Self {
         let is_expected = match (chosen_mode, Mode::named_in(name)) {
+            _ if name.starts_with("trade: ") => false,
             (Some(chosen), Some(named)) => chosen == named,
             // No mode, on either side, stands for both strict and disaster.
             (Some(mode), None) | (None, Some(mode)) => mode != Mode::Mild,

@@ -5,7 +5,7 @@ use super::libraries::{Library, Traffic};
 use super::workload::PENDING_MAX;
 use super::{Client, Write};
 use crate::simulation::coverage::Situation;
-use crate::simulation::mild::{Harm, WRITER};
+use crate::simulation::mild::{Harm, Incident, WRITER};
 use crate::simulation::world::{Event, World};
 use crate::wire::proto::txn::CreateKind;
 use crate::wire::proto::{ErrorCode, OpCode};
@@ -113,7 +113,7 @@ impl World {
         let mut due_at = None;
         if client.connection.is_some() {
             due_at = self.use_connection(c);
-        } else if client.is_stopped {
+        } else if client.is_stopped && client.session == 0 {
             return;
         } else if self.now >= client.away_until {
             self.try_next_server(c);
@@ -256,7 +256,9 @@ impl World {
     /// Records a harm, if this is a client of the mild mode.
     pub(super) fn suffer(&mut self, c: usize, harm: Harm, what: Arguments<'_>) {
         let Client { application: Some(application), server, .. } = &self.clients[c] else { return };
-        let (library, server) = (application.habits.library, server + 1);
-        self.harm(harm, format_args!("client {c} ({library:?}, server {server}) {what}"));
+        let (library, server) = (application.habits.library, *server);
+
+        let incident = Incident { harm, library, server, at: self.now, epoch: self.history.newest_epoch() };
+        self.harm_client(incident, format_args!("client {c} ({library:?}, server {}) {what}", server + 1));
     }
 }

@@ -1,6 +1,8 @@
 //! The harms that mild trouble must not cause (CALM-1 to CALM-5). A run goes on after a harm, so that a closed connection
 //! does not hide an expiry that follows from it.
 
+use super::trade::{Incident, Trade};
+use crate::simulation::coverage::Situation;
 use crate::simulation::world::World;
 use std::fmt::Arguments;
 
@@ -22,6 +24,8 @@ pub struct Harms {
     episode: Vec<String>,
     /// The first harm of each kind, in the order of time.
     found: Vec<(Harm, String)>,
+    /// The latest trade that the trouble has allowed. It may outlast its episode.
+    pub(super) trade: Option<Trade>,
 }
 
 impl Harms {
@@ -43,6 +47,16 @@ impl Harms {
 }
 
 impl World {
+    /// Records a client's harm, unless it is the price of an early election.
+    pub fn harm_client(&mut self, incident: Incident, what: Arguments<'_>) {
+        if self.harms.trade.as_ref().is_some_and(|trade| trade.excuses(incident)) {
+            self.journal.announce(self.now, format_args!("TRADE: {what}"));
+            self.reach(Situation::EarlyElectionTrade);
+        } else {
+            self.harm(incident.harm, what);
+        }
+    }
+
     pub fn harm(&mut self, harm: Harm, what: Arguments<'_>) {
         if !self.harms.are_checked {
             return;

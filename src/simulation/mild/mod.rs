@@ -2,14 +2,17 @@
 //! clients and the network see, and by the committed history.
 //!
 //! This file has the course of a run. `plan` draws it, `trouble` is the injector, and `harms` collects the violations.
+//! `trade` has the one exception.
 
 mod harms;
 mod plan;
 mod slow_election;
+mod trade;
 mod trouble;
 
 pub use harms::{Harm, Harms};
 pub use plan::{MildPlan, WRITER, draw};
+pub use trade::Incident;
 
 use super::coverage::Situation;
 use super::phases::{RECOVERY_MS, Run, Stuck};

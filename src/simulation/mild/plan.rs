@@ -42,7 +42,7 @@ pub struct MildPlan {
     /// The servers are dealt out to so many sites.
     sites: usize,
     /// Between two sites.
-    round_trip_ms: i64,
+    pub(super) round_trip_ms: i64,
     /// What trouble may add to a request before it takes a quarter of the session timeout.
     request_slack_ms: i64,
     /// What trouble may add to a round trip before it takes half of `syncLimit`.

@@ -2,6 +2,7 @@
 //! quiet time after an episode is longer than that budget, so no request meets two episodes.
 
 use super::plan::{MildPlan, WRITER};
+use super::trade::{Silence, Trade};
 use crate::simulation::clients::Burst;
 use crate::simulation::coverage::Fault;
 use crate::simulation::delays::{Bandwidth, Bottleneck, Lag};
@@ -138,6 +139,10 @@ impl Run {
 }
 
 fn stop(world: &mut World, kind: Interruption, target: Option<usize>, length_ms: i64) {
+    if target == Some(world.history.newest_leader()) && kind != Interruption::DiskStall {
+        note_silent_leader(world, length_ms);
+    }
+
     let until = world.now + length_ms;
     for n in members(world, target) {
         match kind {
@@ -161,6 +166,15 @@ fn stop(world: &mut World, kind: Interruption, target: Option<usize>, length_ms:
                 }
             }
         }
+    }
+}
+
+fn note_silent_leader(world: &mut World, length_ms: i64) {
+    let silence = Silence { epoch: world.history.newest_epoch(), since: world.now, length_ms };
+
+    if let Some(trade) = world.delays.lag.and_then(|lag| Trade::of(&world.plan, lag, silence)) {
+        world.journal.announce(world.now, format_args!("        allows {trade:?}"));
+        world.harms.trade = Some(trade);
     }
 }
 
