@@ -33,6 +33,7 @@ mod tests;
 mod world;
 
 pub use check::{Step, Summary, evaluate};
+pub use clients::recording::judge;
 pub use coverage::{FAULTS, SITUATIONS};
 
 use crate::mutant::{self, Mutant};

@@ -3,6 +3,7 @@
 use clap::{Parser, ValueEnum};
 use oxkeeper::mutant::Mutant;
 use oxkeeper::simulation::{FaultMode, Options};
+use std::path::PathBuf;
 
 /// Simulates one ensemble for each seed, with clients and faults, and checks the invariants.
 #[derive(Parser)]
@@ -60,6 +61,10 @@ pub struct Arguments {
     /// Prints what the members serve after each step of this sequence.
     #[arg(long, value_name = "STEPS")]
     pub sequence: Option<String>,
+
+    /// Instead of running seeds, checks what `scripts/campaign faults` has recorded of a real ensemble.
+    #[arg(long, value_name = "FILE")]
+    pub judge: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -13,6 +13,7 @@ mod totals;
 use arguments::Arguments;
 use clap::Parser;
 use oxkeeper::simulation;
+use std::path::Path;
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -30,6 +31,9 @@ fn main() -> ExitCode {
 fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let options = arguments.options()?;
 
+    if let Some(path) = &arguments.judge {
+        return judge(path);
+    }
     if let Some(steps) = &arguments.sequence {
         return sequences::print(steps);
     }
@@ -46,6 +50,15 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     // The simulator catches a panic, and reports its message as the failure of the seed.
     std::panic::set_hook(Box::new(|_| {}));
     Ok(if arguments.mutants { mutants::find_all(arguments, options) } else { seeds::run_many(arguments, options) })
+}
+
+/// Prints the first violation in a recording, if it has one.
+fn judge(path: &Path) -> Result<ExitCode, String> {
+    let recording = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let Err(violation) = simulation::judge(&recording) else { return Ok(ExitCode::SUCCESS) };
+
+    println!("{violation}");
+    Ok(ExitCode::FAILURE)
 }
 
 /// Prints the line that `scripts/test` reads, and returns the exit code of the run.

@@ -474,7 +474,7 @@ fn value_at(values: &[(Zxid, Option<Bytes>)], zxid: Zxid) -> Option<&Bytes> {
 
 /// An observer master that refuses a moved session's request tells its observer so in the error transaction that took
 /// the request's place, which therefore differs in its xid and error code.
-pub(super) fn is_same(committed: &[u8], other: &[u8]) -> bool {
+pub fn is_same(committed: &[u8], other: &[u8]) -> bool {
     let is_rewritten = || {
         let (committed, other) = (TxnRecord::decode(committed).ok()?, TxnRecord::decode(other).ok()?);
         let is_moved = other.txn == Txn::Error { err: ErrorCode::SESSION_MOVED.0 };

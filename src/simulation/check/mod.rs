@@ -23,10 +23,10 @@ mod writes;
 
 pub use files::{Files, SnapshotEnd, served_logs};
 pub use healing::Harm;
-pub use history::{Found, History, Seen, first_tree, read_backup};
+pub use history::{Found, History, Seen, first_tree, is_same, read_backup};
 pub use model::{Step, Summary, evaluate};
 pub use protocol::{LinkView, RoleView};
-pub use writes::Issued;
+pub use writes::{Issued, rolled_back};
 
 use super::clients::{Client, Connection};
 use super::coverage::Situation;

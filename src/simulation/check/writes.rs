@@ -32,9 +32,16 @@ pub struct Requests {
     open: HashMap<(SessionId, i32), Vec<(Issued, bool)>>,
     /// The connection and the xid of each session's last executed write.
     executed: HashMap<SessionId, (u64, i32)>,
+    /// Java servers have prepared, relayed or logged some of the transactions.
+    has_java: bool,
 }
 
 impl History {
+    /// Tolerates what Java members do differently. A simulated ensemble has none.
+    pub fn admit_java(&mut self) {
+        self.requests.has_java = true;
+    }
+
     pub fn issue(&mut self, session: SessionId, xid: i32, issued: Issued) {
         self.requests.open.entry((session, xid)).or_default().push((issued, false));
     }
@@ -92,6 +99,8 @@ impl History {
             // That depends on the server that the client talks to.
             ErrorCode::SESSION_MOVED => self.reached.push(Situation::SessionMoved),
             ErrorCode::SESSION_EXPIRED | ErrorCode::UNKNOWN_SESSION if !is_global => {}
+            // A Java leader refuses the writes of an expired session before it has proposed the close.
+            ErrorCode::SESSION_EXPIRED if self.requests.has_java => {}
             ErrorCode::EPHEMERAL_ON_LOCAL_SESSION if self.sessions == Sessions::Local => {}
             _ => {
                 let mut open = self.requests.open.remove(&key).unwrap_or_default();
@@ -132,9 +141,12 @@ impl History {
         for (at, (issued, is_void)) in open.iter().enumerate() {
             // closeSession is accepted from any connection of the session.
             let is_close = issued.write == Write::CloseSession;
+            // A Java observer master relays the writes of a connection that the session has left.
+            let may_overtake = self.requests.has_java && issued.connection < executed.0;
+            let is_in_order = (issued.connection, header.cxid) > executed || may_overtake;
             match self.compare(issued, header, txn) {
                 Ok(()) if *is_void => verdict = Err("ORDER-2: a request survives its server's change of role".into()),
-                Ok(()) if is_close || (issued.connection, header.cxid) > executed => return Ok((at, is_close)),
+                Ok(()) if is_close || is_in_order => return Ok((at, is_close)),
                 Ok(()) => verdict = Err("ORDER-2: a write is executed after a later one of its session".into()),
                 Err(what) if at == 0 => verdict = Err(what),
                 Err(_) => {}
@@ -147,27 +159,14 @@ impl History {
         let Issued { write, client, .. } = issued;
         let configuration;
         let expected = match write {
-            Write::Create { path, data, kind, is_private } => {
-                self.create(path, data, *kind, if *is_private { private_acl(*client) } else { acl(0) })
+            Write::Create { .. } | Write::Set { .. } | Write::Delete { .. } | Write::Check { .. } => {
+                self.operation(write, *client).1
             }
-            Write::Set { path, data, version } => self.set(path, data, *version, *client),
-            Write::Delete { path } => match self.tree.get(path) {
-                Some(_) => Txn::Delete { path: Some(path.into()) },
-                None => failed(ErrorCode::NO_NODE),
-            },
             Write::SetAcl { path, acl: which } => match self.tree.get(path).map(|node| node.stat.aversion + 1) {
                 Some(version) => Txn::SetAcl { path: Some(path.into()), acl: Some(acl(*which)), version },
                 None => failed(ErrorCode::NO_NODE),
             },
-            Write::Multi { set, data, create } => {
-                let set = self.set(set, data, -1, *client);
-                let create = match set {
-                    Txn::Error { .. } => failed(ErrorCode::RUNTIME_INCONSISTENCY),
-                    _ => self.create(create, data, CreateKind::Persistent, acl(0)),
-                };
-                let part = |op, txn| (if refusal(&txn) == ErrorCode::OK { op } else { OpCode::ERROR }, txn);
-                Txn::Multi(vec![part(OpCode::SET_DATA, set), part(OpCode::CREATE, create)])
-            }
+            Write::Multi(operations) => self.multi(operations, *client),
             // That depends on who follows, and on what is in flight.
             Write::Reconfigure { .. }
                 if matches!(refusal(txn), ErrorCode::RECONFIG_IN_PROGRESS | ErrorCode::NEW_CONFIG_NO_QUORUM) =>
@@ -183,7 +182,52 @@ impl History {
             // A learner forwards a delete of no path in its place.
             Write::Undecodable => failed(ErrorCode::BAD_ARGUMENTS),
         };
-        if *txn == expected { Ok(()) } else { Err(format!("D14: {write:?} should give {expected:?}")) }
+        let is_right = *txn == expected || self.requests.has_java && rolled_back(txn) == rolled_back(&expected);
+        if is_right { Ok(()) } else { Err(format!("D14: {write:?} should give {expected:?}")) }
+    }
+
+    /// A write that a multi may contain.
+    fn operation<'a>(&self, write: &'a Write, client: usize) -> (OpCode, Txn<'a>) {
+        match write {
+            Write::Create { path, data, kind, is_private } => {
+                let acl = if *is_private { private_acl(client) } else { acl(0) };
+                (OpCode::CREATE, self.create(path, data, *kind, acl))
+            }
+            Write::Set { path, data, version } => (OpCode::SET_DATA, self.set(path, data, *version, client)),
+            Write::Delete { path } => (OpCode::DELETE, self.delete(path)),
+            Write::Check { path, version } => (OpCode::CHECK, self.check(path, *version)),
+            other => unreachable!("no client puts {other:?} into a multi"),
+        }
+    }
+
+    fn multi<'a>(&self, operations: &'a [Write], client: usize) -> Txn<'a> {
+        let mut parts = Vec::new();
+        for operation in operations {
+            let (op, txn) = self.operation(operation, client);
+            if refusal(&txn) != ErrorCode::OK {
+                parts.push((OpCode::ERROR, txn));
+                break;
+            }
+            parts.push((op, txn));
+        }
+
+        parts.resize(operations.len(), (OpCode::ERROR, failed(ErrorCode::RUNTIME_INCONSISTENCY)));
+        Txn::Multi(parts)
+    }
+
+    fn delete<'a>(&self, path: &'a str) -> Txn<'a> {
+        match self.tree.get(path) {
+            Some(_) => Txn::Delete { path: Some(path.into()) },
+            None => failed(ErrorCode::NO_NODE),
+        }
+    }
+
+    fn check<'a>(&self, path: &'a str, wanted: i32) -> Txn<'a> {
+        match self.tree.get(path).map(|node| node.stat.version) {
+            None => failed(ErrorCode::NO_NODE),
+            Some(version) if wanted != -1 && wanted != version => failed(ErrorCode::BAD_VERSION),
+            Some(version) => Txn::Check { path: Some(path.into()), version: version + 1 },
+        }
     }
 
     fn close_session(&self, session: SessionId) -> Txn<'static> {
@@ -217,6 +261,21 @@ impl History {
 
 fn failed(error: ErrorCode) -> Txn<'static> {
     Txn::Error { err: error.0 }
+}
+
+/// The transaction as a Java server has it after applying it: in a failed multi, every operation is an error.
+pub fn rolled_back<'a>(txn: &Txn<'a>) -> Txn<'a> {
+    let is_error = |(op, _): &(OpCode, Txn<'_>)| *op == OpCode::ERROR;
+    let mut txn = txn.clone();
+
+    if let Txn::Multi(parts) = &mut txn
+        && parts.iter().any(is_error)
+    {
+        for part in parts.iter_mut().filter(|part| !is_error(part)) {
+            *part = (OpCode::ERROR, failed(ErrorCode::OK));
+        }
+    }
+    txn
 }
 
 /// Why a write was refused. In a multi, the first part says whether the session may write.
@@ -297,8 +356,7 @@ mod tests {
 
     #[test]
     fn a_multi_with_another_outcome_than_its_parts_have_is_found() {
-        let multi =
-            |set: &str, create: &str| Write::Multi { set: set.into(), data: Bytes::new(), create: create.into() };
+        let multi = |set: &str, create: &str| Write::set_and_create(set.into(), Bytes::new(), create.into());
         let error = |error| (OpCode::ERROR, failed(error));
         let (set, create) = ((OpCode::SET_DATA, set("/a")), (OpCode::CREATE, made("/b", 2)));
         let done = Txn::Multi(vec![set.clone(), create]);

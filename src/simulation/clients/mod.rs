@@ -11,6 +11,7 @@ pub mod keeper;
 mod libraries;
 mod locks;
 mod mover;
+pub mod recording;
 mod replies;
 mod requests;
 #[cfg(test)]

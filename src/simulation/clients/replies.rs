@@ -16,7 +16,7 @@ use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use bytes::Bytes;
 use std::borrow::Cow;
 
-const EVENT_XID: i32 = -1;
+pub(super) const EVENT_XID: i32 = -1;
 const AUTH_XID: i32 = -4;
 const SET_WATCHES_XID: i32 = -8;
 

@@ -39,11 +39,13 @@ pub enum Write {
         path: String,
         acl: i32,
     },
-    Multi {
-        set: String,
-        data: Bytes,
-        create: String,
+    /// Only in a multi.
+    Check {
+        path: String,
+        version: i32,
     },
+    /// Creates, sets, deletes and checks. No operation may depend on the effect of an earlier one.
+    Multi(Vec<Write>),
     /// The server lines of another configuration.
     Reconfigure {
         members: String,
@@ -125,6 +127,12 @@ impl Write {
         Write::Create { path, data, kind, is_private: false }
     }
 
+    /// A multi that sets one znode and creates another.
+    pub fn set_and_create(set: String, data: Bytes, create: String) -> Self {
+        let set = Write::Set { path: set, data: data.clone(), version: -1 };
+        Write::Multi(vec![set, Write::create(create, data, CreateKind::Persistent)])
+    }
+
     pub fn is_ephemeral(&self) -> bool {
         matches!(self, Write::Create { kind: CreateKind::Ephemeral, .. })
             || matches!(self, Write::Keeper(batch) if batch.is_ephemeral())
@@ -148,11 +156,17 @@ impl Write {
                 SetAclRequest { path: Some(path.into()), acl: entries(&acl(*which)), version: -1 }.encode(body);
                 OpCode::SET_ACL
             }
-            Write::Multi { set, data, create } => {
-                MultiHeader { op: OpCode::SET_DATA.0, done: false, err: -1 }.encode(body);
-                put_set(set, data, -1, body);
-                MultiHeader { op: OpCode::CREATE.0, done: false, err: -1 }.encode(body);
-                put_create(create, data, CreateKind::Persistent, &acl(0), body);
+            Write::Check { path, version } => {
+                PathVersionRequest { path: Some(path.into()), version: *version }.encode(body);
+                OpCode::CHECK
+            }
+            Write::Multi(operations) => {
+                for operation in operations {
+                    let mut part = Vec::new();
+                    let op = operation.encode(client, &mut part);
+                    MultiHeader { op: op.0, done: false, err: -1 }.encode(body);
+                    body.extend(part);
+                }
                 MultiHeader { op: -1, done: true, err: -1 }.encode(body);
                 OpCode::MULTI
             }

@@ -209,7 +209,7 @@ impl World {
             WriteKind::Delete => Write::Delete { path: persistent },
             WriteKind::CreateEphemeral => Write::create(ephemeral, data, CreateKind::Ephemeral),
             WriteKind::DeleteEphemeral => Write::Delete { path: ephemeral },
-            WriteKind::Multi => Write::Multi { set: persistent, data, create: self.draw_persistent_path() },
+            WriteKind::Multi => Write::set_and_create(persistent, data, self.draw_persistent_path()),
 
             WriteKind::SetRootAcl if self.plan.sets_root_acl => self.draw_set_acl("/".into()),
             WriteKind::SetAcl | WriteKind::SetRootAcl => self.draw_set_acl(persistent),
