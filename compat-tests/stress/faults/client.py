@@ -6,51 +6,43 @@ import time
 
 from harness import wire
 from harness.client import Client, ZkError, text
+from watches import CHILD, DATA, EXIST, PERSISTENT, Watches
 
 OK, REFUSED, UNKNOWN = "ok", "refused", "unknown"
 CREATE2, DELETE, GET, SET, SYNC, MULTI = 15, 2, 4, 5, 9, 14
+CREATE, EXISTS, CHILDREN2, CHECK, ADD_WATCH, SET_WATCHES2, CLOSE, SET_WATCHES_XID = 1, 3, 12, 13, 106, 105, -11, -8
 NO_NODE, BAD_VERSION, NODE_EXISTS = -101, -103, -110
 # What says nothing about the outcome: the server gave up on the request.
-LOST = (-4, -7, -112, -118)
+LOST = (-112, -118)
 
 
 class Gone(Exception):
     """The connection ended; what was under way may have happened."""
 
 
-class Stat:
-    __slots__ = ("czxid", "mzxid", "version")
-
-    def __init__(self, data, at):
-        self.czxid, self.mzxid, _, _, self.version = struct.unpack_from(">qqqqi", data, at)
-
-
 class Record:
-    """One operation. `zxid` is that of the reply; `mzxid`, `version` and `value` what the node had."""
-    __slots__ = ("session", "kind", "path", "value", "invoked", "returned", "outcome", "error", "zxid", "mzxid", "version",
-                 "server", "group")
+    """One operation. `value` is what a set wrote or a read returned, and `version` is what a get returned."""
+    __slots__ = ("session", "kind", "path", "value", "invoked", "returned", "outcome", "error", "version", "server")
 
-    def __init__(self, session, kind, path, value, server, group=0):
-        self.session, self.kind, self.path, self.value, self.server, self.group = session, kind, path, value, server, group
+    def __init__(self, session, kind, path, value, server):
+        self.session, self.kind, self.path, self.value, self.server = session, kind, path, value, server
         self.invoked, self.returned, self.outcome, self.error = time.monotonic(), None, UNKNOWN, 0
-        self.zxid = self.mzxid = self.version = None
-
-    def __repr__(self):
-        fields = [f"{name}={getattr(self, name)!r}" for name in self.__slots__ if getattr(self, name) is not None]
-        for name in ("session", "zxid", "mzxid"):
-            number = getattr(self, name)
-            if number is not None:
-                fields = [f"{name}={number:#x}" if one.startswith(name + "=") else one for one in fields]
-        return f"<{' '.join(fields)}>"
+        self.version = None
 
 
 class Session:
     """Goes from member to member with its id, its password and the last zxid it saw."""
 
-    def __init__(self, members, pick, history, wait, timeout_ms=6000):
+    def __init__(self, members, pick, history, frames, wait, timeout_ms=6000):
         self.members, self.pick, self.history, self.wait, self.timeout_ms = members, pick, history, wait, timeout_ms
-        self.id, self.password, self.last_zxid = 0, b"\0" * 16, 0
+        self.frames = frames
         self.client, self.server, self.sessions = None, None, 0
+        self.forget()
+
+    def forget(self):
+        self.id, self.password, self.last_zxid = 0, b"\0" * 16, 0
+        self.xid = 0
+        self.watches = Watches()
 
     def connect(self):
         self.drop()
@@ -61,11 +53,47 @@ class Session:
             raise Gone(str(error)) from error
         except ZkError as error:
             # Expired: the next connection begins a session of its own.
-            self.id, self.password, self.last_zxid = 0, b"\0" * 16, 0
+            self.forget()
             raise Gone("expired") from error
         if self.id != self.client.session:
             self.sessions += 1
         self.id, self.password = self.client.session, self.client.password
+        self.frames.connect(self.id, self.server)
+        if self.watches.held:
+            self.restore_watches()
+
+    def restore_watches(self):
+        """The missed events count only if the reply arrives too. Otherwise the next connection asks for them again."""
+        held = self.watches
+        with self.dropping_on_error():
+            try:
+                self.send([(SET_WATCHES_XID, SET_WATCHES2, held.request(self.last_zxid))])
+                self.receive(SET_WATCHES_XID)
+            except (OSError, Gone):
+                self.watches = held
+                raise
+
+    def send(self, requests):
+        packets = [wire.request(*request) for request in requests]
+        for packet in packets:
+            self.frames.send(self.id, packet[4:])
+        self.client.socket.sendall(b"".join(packets))
+
+    def receive(self, xid):
+        """Returns the next reply, and takes the events before it."""
+        while True:
+            frame = self.client.frame()
+            self.frames.receive(self.id, frame)
+            reply = wire.read_reply(frame)
+            if reply.xid != wire.EVENT_XID:
+                break
+            self.watches = self.watches.after(reply.body)
+        if reply.xid != xid:
+            raise Gone(f"reply {reply.xid} in the place of {xid}")
+        if reply.error in LOST:
+            raise Gone(f"error {reply.error}")
+        self.last_zxid = max(self.last_zxid, reply.zxid)
+        return reply
 
     def drop(self):
         if self.client is not None:
@@ -74,19 +102,8 @@ class Session:
 
     def reply(self, record, xid, read):
         """Takes one reply and fills the record in."""
-        while True:
-            got, zxid, error, body = self.client.next_reply()
-            if got == xid:
-                break
-            if got >= 0:
-                raise Gone(f"reply {got} in the place of {xid}")
+        _, _, error, body = self.receive(xid)
         record.returned = time.monotonic()
-        # A refusal carries the zxid of the server, or that of an error transaction.
-        record.zxid = zxid
-        if zxid > 0:
-            self.last_zxid = max(self.last_zxid, zxid)
-        if error in LOST:
-            raise Gone(f"error {error}")
         record.outcome, record.error = (OK, 0) if error == 0 else (REFUSED, error)
         if error == 0:
             read(record, body)
@@ -99,11 +116,12 @@ class Session:
         """Sends the requests, and returns a function that reads the replies."""
         if self.client is None:
             self.connect()
-        batch = time.monotonic_ns() if len(group) > 1 else 0
-        records = [Record(self.id, kind, path, value, self.server, batch) for kind, _, path, value, _, _ in group]
+        records = [Record(self.id, kind, path, value, self.server) for kind, _, path, value, _, _ in group]
         self.history.extend(records)
+        xids = range(self.xid + 1, self.xid + 1 + len(group))
+        self.xid = xids[-1]
         with self.dropping_on_error():
-            xids = [self.client.send(op, body) for _, op, _, _, body, _ in group]
+            self.send([(xid, op, body) for xid, (_, op, _, _, body, _) in zip(xids, group)])
 
         def finish():
             with self.dropping_on_error():
@@ -131,30 +149,36 @@ class Session:
 
     def create(self, path, value, flags=0):
         body = wire.create(path, value, flags)
-        return self.many([("create", CREATE2, path, value, body, read_create)])[0]
+        return self.many([("create", CREATE2, path, value, body, nothing)])[0]
 
     def delete(self, path):
         return self.many([("delete", DELETE, path, None, text(path) + struct.pack(">i", -1), nothing)])[0]
 
-    def set_both(self, paths, value):
-        """One transaction that sets two nodes."""
-        body = b""
-        for path in paths:
-            body += struct.pack(">ibi", SET, 0, -1) + text(path) + text(value) + struct.pack(">i", -1)
-        body += struct.pack(">ibi", -1, 1, -1)
-        return self.many([("multi", MULTI, "|".join(paths), value, body, read_multi)])[0]
+    def watch(self, kind, path):
+        """A one-time watch comes with a read. An exists that finds its znode leaves a data watch."""
+        if kind >= PERSISTENT:
+            op, flag = ADD_WATCH, wire.integer(kind - PERSISTENT)
+        else:
+            op, flag = {DATA: GET, EXIST: EXISTS, CHILD: CHILDREN2}[kind], b"\1"
+        [record] = self.many([("watch", op, path, None, text(path) + flag, nothing)])
+        if record.outcome == OK:
+            self.watches = self.watches.adding(DATA if kind == EXIST else kind, path)
+        elif kind == EXIST:
+            self.watches = self.watches.adding(EXIST, path)
+
+    def children(self, path):
+        return self.many([("children", CHILDREN2, path, None, text(path) + b"\0", read_children)])[0].value
 
     def end(self):
-        try:
+        with contextlib.suppress(Gone):
             if self.client is not None:
-                self.client.end()
-        except (OSError, ZkError):
-            pass
+                self.many([("close", CLOSE, "", None, b"", nothing)])
         self.drop()
+        self.forget()
 
 
 def set_request(path, value, version=-1):
-    return "set", SET, path, value, wire.set_data(path, value, version), read_set
+    return "set", SET, path, value, wire.set_data(path, value, version), nothing
 
 
 def get_request(path):
@@ -165,30 +189,20 @@ def sync_request(path):
     return "sync", SYNC, path, None, text(path), nothing
 
 
+def multi_request(operations):
+    """`operations` has an opcode and a body for each."""
+    body = b"".join(struct.pack(">ibi", op, 0, -1) + part for op, part in operations)
+    return "multi", MULTI, "", None, body + struct.pack(">ibi", -1, 1, -1), nothing
+
+
 def nothing(record, body):
     pass
 
 
-def read_set(record, body):
-    stat = Stat(body, 0)
-    record.mzxid, record.version = stat.mzxid, stat.version
-
-
 def read_get(record, body):
-    length = struct.unpack_from(">i", body)[0]
-    stat = Stat(body, 4 + max(length, 0))
-    record.value, record.mzxid, record.version = body[4:4 + max(length, 0)], stat.mzxid, stat.version
+    record.value = wire.read_text(body)
+    record.version = struct.unpack_from(">32xi", body, 4 + len(record.value))[0]
 
 
-def read_create(record, body):
-    length = struct.unpack_from(">i", body)[0]
-    record.path = body[4:4 + length].decode()
-    stat = Stat(body, 4 + length)
-    record.mzxid, record.version = stat.czxid, stat.version
-
-
-def read_multi(record, body):
-    # Of each part a header and a stat; all have the zxid of the transaction.
-    stats = [Stat(body, at) for at in (9, 9 + 68 + 9)]
-    assert stats[0].mzxid == stats[1].mzxid, f"one transaction has two zxids: {record}"
-    record.mzxid, record.version = stats[0].mzxid, tuple(stat.version for stat in stats)
+def read_children(record, body):
+    record.value = wire.read_names(body)

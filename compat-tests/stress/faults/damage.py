@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import load
 from client import Gone, Session
 from members import STANDALONE_CLIENT, Member
+from recording import Frames
 
 if TYPE_CHECKING:
     from faults import Campaign
@@ -78,7 +79,7 @@ def run_standalone(campaign: Campaign, member: Member, count: int) -> str:
     """Writes through a standalone server, on a port that the other clients do not know. These writes must vanish,
     so the caller ensures that the ensemble has a competing one."""
     member.start(standalone=True)
-    session = Session({member.n: (member.address()[0], STANDALONE_CLIENT)}, lambda _: member.n, [], 5)
+    session = Session({member.n: (member.address()[0], STANDALONE_CLIENT)}, lambda _: member.n, [], Frames(), 5)
     end = time.monotonic() + STANDALONE_PATIENCE_S
     while session.client is None and member.ended() is None and time.monotonic() < end:
         with contextlib.suppress(Gone):
@@ -92,21 +93,24 @@ def run_standalone(campaign: Campaign, member: Member, count: int) -> str:
         for _ in range(count):
             session.set(load.register(campaign.current_base, campaign.random.randrange(load.KEYS)), b"standalone")
     session.end()
+    if count == 0:
+        campaign.frames.adopt_requests(session.frames)
     member.kill(campaign.random.choice([signal.SIGTERM, signal.SIGKILL]))
     return f"ran standalone, with {count} writes"
 
 
 def strike(campaign: Campaign, harm: Callable[[Member], str], while_running: bool = False, competes: bool = False) -> None:
-    """Harms Oxkeeper members and restarts them. Half of the time they are then the only running members that have
+    """Harms Oxkeeper voters and restarts them. Half of the time they are then the only running members that have
     acknowledged the last writes, so that an election with their votes would lose those writes.
     With `competes`, the others instead acknowledge a write while the harmed members are down."""
     members, chance = campaign.members, campaign.random
     if not campaign.quiet():
         return
-    victims = campaign.ours(campaign.target() if chance.random() < 0.5 else campaign.some())
-    victims = victims or chance.sample(campaign.ours(members), 1)
-    others = [n for n in members if n not in victims]
-    lagging = chance.sample(others, len(members) // 2) if chance.random() < 0.5 and not competes else []
+    voters = campaign.voters()
+    targets = campaign.ours(campaign.target() if chance.random() < 0.5 else campaign.some())
+    victims = [n for n in targets if n in voters][:len(voters) // 2] or chance.sample(campaign.ours(voters), 1)
+    others = [n for n in voters if n not in victims]
+    lagging = chance.sample(others, len(voters) // 2) if chance.random() < 0.5 and not competes else []
     absent = [n for n in others if n not in lagging] if lagging else []
     for n in lagging:
         members[n].kill()
@@ -132,9 +136,7 @@ def strike(campaign: Campaign, harm: Callable[[Member], str], while_running: boo
         campaign.write_through_all([*victims, *lagging], patience_s=15 if campaign.has_java else 5)
     for n in absent:
         members[n].start()
-    if campaign.quiet():
-        for n in victims:
-            members[n].distrust_older_logs()
+    campaign.quiet()
 
 
 def damage_file(campaign: Campaign, harm: Callable[[random.Random, Member], str]) -> None:
@@ -188,7 +190,6 @@ def rollback(campaign: Campaign) -> None:
         campaign.last(0.5, 3)
     if copy.exists():
         replace_under_a_leader(campaign, n, restore)
-        member.distrust_older_logs()
 
 
 def replace_under_a_leader(campaign: Campaign, n: int, change: Callable[[Member], str]) -> None:

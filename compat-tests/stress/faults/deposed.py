@@ -38,7 +38,7 @@ def deposed_stop(campaign: Campaign) -> None:
 def depose(campaign: Campaign, isolate: Callable[[list[int]], None], pauses: bool) -> None:
     if not campaign.quiet() or (leader := campaign.leader()) is None:
         return
-    others = [n for n in campaign.members if n != leader]
+    others = [n for n in campaign.voters() if n != leader]
     # A Java leader does not confirm the syncs of its followers.
     keeps_followers = not pauses and campaign.members[leader].kind != "java"
     minority = [leader, *campaign.random.sample(others, (len(others) // 2 - 1) * keeps_followers)]

@@ -2,16 +2,16 @@
 """Real ensembles under faults: members in network namespaces on file systems of their own, clients that write down every
 operation, faults by chance, and a checker. Needs root; without it, the campaign is skipped aloud.
 
-  faults.py --judge FILE         judges the kept history of a round again
-  faults.py --server COMMAND [--java COMMAND] [--release COMMAND] [--minutes N] [--seed S] [--members 3] [--mix ox,java,ox] [--clients 8]
+  faults.py --server COMMAND --simulator PROGRAM [--java COMMAND] [--release COMMAND] [--seed S] [--plans N | --minutes N]
+            [--members 3] [--mix ox,java,ox] [--observers ox,java] [--observer-masters] [--quorum-tls] [--clients 8]
             [--tick 500] [--round 45] [--snap-count 5000] [--faults kill,wipe] [--porcupine PROGRAM] [--linearizable-reads] [--keep]
 
 A violation names the seed and keeps the files of its round. The last line is 'N passed, N failed, N skipped'.
 """
 
 import argparse
+import contextlib
 import os
-import pickle
 import random
 import shutil
 import signal
@@ -19,17 +19,19 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from pathlib import Path
 
-import checker
 import damage
 import deposed
 import linearizability
 import load
-from client import Gone, Record, Session
+import plans
+import recording
+from client import Gone, Session, set_request
 from harness.admin import move_leader
 from harness.disk import Disk
 from harness.hosts import Hosts, obstacle
-from members import ADMIN, Member
+from members import ADMIN, OBSERVER_MASTER, Member, quorum_tls
 
 # A busy machine may be slow; a JVM is always.
 PATIENCE, PATIENCE_JAVA = 90, 240
@@ -37,6 +39,7 @@ DISK_MIB = 512
 # Hosts for the voters that a changed server list adds.
 SPARES = 2
 LINEARIZABLE = "/linearizable"
+SHOWN = 10
 
 
 class Campaign:
@@ -44,6 +47,14 @@ class Campaign:
         self.args, self.random = args, random.Random(args.seed)
         self.work = tempfile.mkdtemp(prefix="oxkeeper-faults-")
         kinds = args.mix.split(",") if args.mix else ["ox"] * args.members
+        has_java_voters, voters = "java" in kinds, len(kinds)
+        kinds += args.observers.split(",") if args.observers else []
+        self.observers = range(voters + 1, len(kinds) + 1)
+        # A Java server confirms no sync: as leader it answers its own clients ahead of commits that followers have told already
+        # (`CommitProcessor`, `matchSyncs` is off), and it serves its observers until it notices that it is deposed.
+        self.lax = [n for n, kind in enumerate(kinds, 1) if kind == "java" or has_java_voters and n in self.observers]
+        self.frames = recording.Frames()
+        self.transactions = recording.Transactions(lambda: list(self.members.values()))
         self.network = Hosts(len(kinds) + SPARES)
         self.disks, self.members, self.counts, self.violations = True, {}, Counter(), []
         self.patience = PATIENCE_JAVA if "java" in kinds else PATIENCE
@@ -52,6 +63,9 @@ class Campaign:
         # Of the current round. `prober` is a client that never runs: it holds the values and the history of the faults' own sessions.
         self.current_base, self.workers, self.prober = "", [], None
         extra = [f"snapCount={args.snap_count}"] + [f"linearizableReads.prefixes={LINEARIZABLE}"] * args.linearizable_reads
+        extra += [f"observerMasterPort={OBSERVER_MASTER}"] * args.observer_masters
+        if args.quorum_tls:
+            extra += quorum_tls(self.work, [self.network.address(n) for n in range(1, len(kinds) + SPARES + 1)])
         commands = {"ox": args.server, "java": args.java, "release": args.release}
         for n, kind in enumerate(kinds, 1):
             folder = f"{self.work}/{n}"
@@ -63,14 +77,17 @@ class Campaign:
                 except RuntimeError as error:
                     print(f"SKIP full disks and power cuts: {error}", flush=True)
                     self.disks = False
-            self.members[n] = Member(self.network, n, len(kinds), kind, commands[kind], folder, disk, args.tick, extra)
+            self.members[n] = Member(self.network, n, len(kinds), kind, commands[kind], folder, disk, args.tick, extra, self.observers)
         for n in range(len(kinds) + 1, len(kinds) + SPARES + 1):
-            self.spares[n] = Member(self.network, n, n, "ox", args.server, f"{self.work}/{n}", None, args.tick, extra)
+            self.spares[n] = Member(self.network, n, n, "ox", args.server, f"{self.work}/{n}", None, args.tick, extra, self.observers)
 
     # ---- faults: each is made, lasts, and is undone -------------------------------------------
 
     def some(self, most=None):
         return self.random.sample(list(self.members), self.random.randint(1, most or len(self.members) // 2))
+
+    def voters(self):
+        return [n for n in self.members if n not in self.observers]
 
     def leader(self):
         return next((n for n, member in self.members.items() if member.mode() == "leader"), None)
@@ -89,7 +106,7 @@ class Campaign:
 
     def session(self, n, wait=3):
         """A session on one member. Its operations are checked with those of the round."""
-        return Session({n: self.members[n].address()}, lambda _: n, self.prober.history, wait)
+        return Session({n: self.members[n].address()}, lambda _: n, self.prober.history, self.frames, wait)
 
     def write_through(self, n, path):
         session = self.session(n, wait=1.5)
@@ -136,7 +153,7 @@ class Campaign:
 
     def fault_move_leader(self):
         for n in self.ours([self.leader() or 1]):
-            successor = self.random.choice([other for other in self.members if other != n])
+            successor = self.random.choice([other for other in self.voters() if other != n])
             try:
                 status = move_leader((self.network.address(n), ADMIN), successor)
             except OSError:
@@ -181,6 +198,35 @@ class Campaign:
         [n] = self.target()
         self.network.reset(n, [other for other in self.members if other != n], self.random.uniform(0.05, 0.5))
 
+    def fault_missed_commits(self):
+        """The leader commits writes of a member that hears nothing. That member holds their client, and gets them in its next sync."""
+        if not self.quiet() or (leader := self.leader()) is None:
+            return
+        learners = [n for n in self.members if n != leader]
+        n = self.random.choice(self.ours(learners) or learners)
+        others = [other for other in learners if other != n] + [leader]
+        writes = [self.prober.multi(failing) for failing in (*range(load.OPERATIONS_MAX), None)]
+        writes.append(set_request(load.register(self.current_base, 0), self.prober.value()))
+        session = self.session(n, wait=5)
+        with contextlib.suppress(Gone):
+            session.connect()
+            for other in others:
+                self.network.cut(other, n)
+            finish = session.begin(writes)
+            time.sleep(0.3)
+            if self.random.random() < 0.5:
+                self.members[leader].kill()
+                self.members[leader].start()
+            else:
+                for other in others:
+                    self.network.hang_up(other, [n])
+                time.sleep(0.5)
+            self.network.heal()
+            finish()
+            self.totals["writes answered after missed commits"] += len(writes)
+        self.network.heal()
+        session.end()
+
     def ours(self, victims):
         """Java does not sync its snapshots, and does not start again when one is lost: its disks are left alone."""
         return [n for n in victims if self.members[n].kind != "java"]
@@ -210,20 +256,22 @@ class Campaign:
 
     def faults(self):
         names = ["kill", "kill", "kill_majority", "term", "stop", "partition", "partition", "partition_oneway",
-                 "partition_link", "reset", "move_leader"]
+                 "partition_link", "reset", "move_leader", "missed_commits", "missed_commits"]
         names += ["disk_full", "power", "power"] if self.disks else []
         faults = [(name, getattr(Campaign, f"fault_{name}")) for name in names]
-        faults += [(fault.__name__, fault) for fault in deposed.FAULTS + (damage.FAULTS if self.ours(self.members) else [])]
+        faults += [(fault.__name__, fault) for fault in deposed.FAULTS + (damage.FAULTS if self.ours(self.voters()) else [])]
         if unknown := set(self.args.faults) - dict(faults).keys():
             sys.exit(f"--faults: {', '.join(sorted(unknown))} is not one of {', '.join(dict(faults))}")
-        return [fault for fault in faults if fault[0] in self.args.faults or not self.args.faults]
+        # The rolling restarts of server_list take longer than a whole plan.
+        chosen = self.args.faults or dict(faults).keys() - ({"server_list"} if self.args.plans else set())
+        return [fault for fault in faults if fault[0] in chosen]
 
     def next_fault(self):
         """Every fault has its turn before any is repeated. The first is the one that makes Porcupine's control illegal."""
         if not self.deck:
             self.deck = self.faults()
             self.random.shuffle(self.deck)
-            self.deck.sort(key=lambda fault: fault[0] == "deposed_cut")
+            self.deck.sort(key=lambda fault: fault[0] == "deposed_cut" and not self.args.plans)
         return self.deck.pop()
 
     # ---- a round ------------------------------------------------------------------------------
@@ -252,7 +300,7 @@ class Campaign:
                     self.violation("ALIVE", f"member {n} ended by itself with {member.ended()}:\n{member.said(15)}")
                     member.start()
             modes = sorted(member.mode() for member in self.members.values())
-            if modes == ["follower"] * (len(self.members) - 1) + ["leader"]:
+            if modes == ["follower"] * (len(self.voters()) - 1) + ["leader"] + ["observer"] * len(self.observers):
                 self.waits.append(time.time() - started)
                 return True
             time.sleep(0.1)
@@ -261,18 +309,18 @@ class Campaign:
         return False
 
     def base(self, name):
-        """The nodes of a round; and from which zxid on its transactions are."""
+        """The nodes of a round."""
         members = {n: member.address() for n, member in self.members.items()}
         for _ in range(100):
             history = []
-            session = Session(members, lambda all: self.random.choice(list(all)), history, 5)
+            session = Session(members, lambda all: self.random.choice(list(all)), history, self.frames, 5)
             try:
                 session.create(LINEARIZABLE, b"")
-                since = session.create(name, b"").zxid
+                session.create(name, b"")
                 for path in load.paths(name):
                     session.create(path, b"")
                 session.end()
-                return since
+                return
             except Gone:
                 time.sleep(0.3)
         raise RuntimeError("the nodes of the round cannot be made")
@@ -280,14 +328,15 @@ class Campaign:
     def round(self, number, end):
         if not self.quiet():
             return False
-        prefix = LINEARIZABLE if self.args.linearizable_reads and number % 2 == 0 else ""
+        prefix = LINEARIZABLE if self.args.linearizable_reads and (number % 2 == 0 or self.args.plans) else ""
         base = f"{prefix}/r{number}-{time.time_ns()}"
-        since = self.base(base)
+        self.frames.lax = self.lax
+        self.base(base)
         members = {n: member.address() for n, member in self.members.items()}
         seed = self.args.seed * 1000 + number
-        workers = [load.Worker(n, seed, members, base, self.counter, self.args.pause) for n in range(self.args.clients)]
+        workers = [load.Worker(n, seed, members, base, self.counter, self.args.pause, self.frames) for n in range(self.args.clients)]
         self.current_base, self.workers = base, workers
-        self.prober = load.Worker(self.args.clients, seed, members, base, self.counter, 0)
+        self.prober = load.Worker(self.args.clients, seed, members, base, self.counter, 0, self.frames)
         for worker in workers:
             worker.start()
         self.last(0.5, 1.5)
@@ -314,48 +363,45 @@ class Campaign:
                 self.violation("CLIENT", f"client {worker.number}: {worker.failure or 'still waits'}")
         if not served:
             return False
-        return self.judge(number, base, since, [record for worker in [*workers, self.prober] for record in list(worker.history)], did)
+        return self.judge(number, base, [record for worker in [*workers, self.prober] for record in list(worker.history)], did)
 
-    def judge(self, number, base, since, history, did):
-        final = {f"member {n}": member.nodes(load.paths(base))[0] for n, member in self.members.items()}
-        logs = {f"member {n}": member.logged(since) for n, member in self.members.items()}
-        floor = checker.floor_of(since, logs)
-        beyond = sum(1 for record in history if record.outcome == "ok" and record.kind != "get" and 0 < (record.mzxid or 0) < floor)
-        self.totals["acknowledged before everything was copied to all members"] += beyond
-        java = [n for n, member in self.members.items() if member.kind == "java"]
-        found = checker.check(history, final, logs, floor, java)
+    def judge(self, number, base, history, did):
+        # No write is in flight now, so every member must show the last one.
+        self.frames.lax = ()
+        for member in self.members.values():
+            member.read_tree(base, self.frames)
+        found = []
+        file = Path(self.work, f"round-{number}.recording")
+        if violation := recording.judge(self.args.simulator, file, self.transactions, self.frames, self.has_java):
+            found.append(("MODEL", violation))
         if self.args.porcupine:
-            self.ask_porcupine(base, history, java, found)
+            self.ask_porcupine(base, history, found)
         digests = {n: member.digests() for n, member in self.members.items()}
         for n in digests:
             for m in digests:
                 for zxid in digests[n].keys() & digests[m].keys():
                     if n < m and digests[n][zxid] != digests[m][zxid]:
-                        found.add("DIGEST", f"at zxid {zxid} member {n} has {digests[n][zxid]}, member {m} {digests[m][zxid]}")
+                        found.append(("DIGEST", f"at zxid {zxid} member {n} has {digests[n][zxid]}, member {m} {digests[m][zxid]}"))
         outcomes = Counter(record.outcome for record in history)
         self.totals.update(outcomes)
         self.totals["operations"] += len(history)
         self.totals["writes acknowledged"] += sum(r.outcome == "ok" and r.kind in ("set", "multi", "create") for r in history)
         print(f"round {number}: {len(history)} operations, {dict(outcomes)}, faults {' '.join(did)}, "
               f"{'VIOLATIONS' if found else 'well'}", flush=True)
-        for line in found.lines():
-            self.violation(*line.split(": ", 1))
-        if found:
-            with open(f"{self.work}/round-{number}.pickle", "wb") as file:
-                slots = [[getattr(record, name) for name in record.__slots__] for record in history]
-                pickle.dump((slots, final, logs, floor, java), file)
+        for rule, text in found[:SHOWN]:
+            self.violation(rule, text)
         return not found
 
-    def ask_porcupine(self, base, history, java, found):
+    def ask_porcupine(self, base, history, found):
         needs_sync = not base.startswith(LINEARIZABLE)
-        operations = linearizability.operations(history, java, needs_sync)
+        operations = linearizability.operations(history, self.lax, needs_sync)
         self.totals["reads judged by Porcupine"] += sum(not operation["write"] for operation in operations)
         for path, verdict in linearizability.verdicts(self.args.porcupine, operations, self.work).items():
             if verdict != "Ok":
-                found.add("PORCUPINE", f"the verdict on {path} is {verdict}")
-        if needs_sync:
+                found.append(("PORCUPINE", f"the verdict on {path} is {verdict}"))
+        if needs_sync and not self.args.plans:
             # The control treats reads without a sync as linearizable too, which they are not.
-            control = linearizability.verdicts(self.args.porcupine, linearizability.operations(history, java, False))
+            control = linearizability.verdicts(self.args.porcupine, linearizability.operations(history, self.lax, False))
             self.totals["illegal controls"] += "Illegal" in control.values()
 
     def make_room(self):
@@ -370,17 +416,28 @@ class Campaign:
                 member.start()
                 self.quiet()
 
+    def start(self):
+        """A bare quorum of the highest ids starts first, so that the last voter leads."""
+        late = self.voters()[:(len(self.voters()) - 1) // 2]
+        for n in self.members.keys() - late:
+            self.members[n].start()
+        end = time.time() + self.patience
+        while not self.leader() and time.time() < end:
+            time.sleep(0.1)
+        for n in late:
+            self.members[n].start()
+        self.transactions.start()
+
     def run(self):
-        for member in self.members.values():
-            member.start()
+        self.start()
         end, number, good = time.time() + self.args.minutes * 60, 0, 0
         while time.time() < end - 5:
             number += 1
             good += self.round(number, end)
-            if self.violations and not self.args.go_on:
+            if self.args.plans or self.violations and not self.args.go_on:
                 break
             self.make_room()
-        if self.args.porcupine and self.counts["deposed_cut"] and not self.totals["illegal controls"] and not self.violations:
+        if self.args.porcupine and not self.args.plans and self.counts["deposed_cut"] and not self.totals["illegal controls"] and not self.violations:
             self.violation("CONTROL", "Porcupine found no stale read even among the reads without a sync")
         waits = sorted(self.waits)
         print(f"seed {self.args.seed}: {number} rounds, {sum(self.counts.values())} faults {dict(sorted(self.counts.items()))}")
@@ -391,6 +448,7 @@ class Campaign:
     def close(self):
         """Ends and removes everything, whatever state it is in."""
         keep = self.violations or self.args.keep
+        self.transactions.stopping.set()
         for member in self.members.values():
             if member.process:
                 member.kill()
@@ -410,34 +468,35 @@ class Campaign:
             shutil.rmtree(self.work, ignore_errors=True)
 
 
-def judge_again(file):
-    """What the checker says of the kept history of a round."""
-    with open(file, "rb") as kept:
-        slots, *rest = pickle.load(kept)
-    history = []
-    for values in slots:
-        record = Record(0, "", "", None, 0)
-        for name, value in zip(Record.__slots__, values):
-            setattr(record, name, value)
-        history.append(record)
-    found = checker.check(history, *rest)
-    print("\n".join(found.lines()))
-    print(f"{len(history)} operations, {len(found)} violations")
-    return 1 if found else 0
+def carry_out(args, totals):
+    """Runs one ensemble. Returns how many rounds passed, and how many failed."""
+    campaign = Campaign(args)
+    try:
+        rounds, good = campaign.run()
+    finally:
+        campaign.close()
+    totals.update({"ensembles": 1, "with Java members": campaign.has_java, "requests": campaign.frames.requests,
+                   "events": campaign.frames.events, "faults": sum(campaign.counts[name] for name in dict(campaign.faults()))})
+    return good, rounds - good + (1 if campaign.violations and rounds == good else 0)
 
 
 def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--server", required=True)
+    parser.add_argument("--simulator", required=True, help="the example `simulate`, whose model judges the rounds")
     parser.add_argument("--java", default="")
     parser.add_argument("--release", default="")
     parser.add_argument("--minutes", type=float, default=20)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 30))
     parser.add_argument("--members", type=int, default=3)
     parser.add_argument("--mix", default="")
+    parser.add_argument("--observers", default="", help="their kinds, as in --mix")
+    parser.add_argument("--observer-masters", action="store_true")
+    parser.add_argument("--quorum-tls", action="store_true")
+    parser.add_argument("--plans", type=int, default=0, help="one round on each of so many ensembles, which the seeds from --seed on draw")
     parser.add_argument("--clients", type=int, default=8)
     parser.add_argument("--tick", type=int, default=500)
-    parser.add_argument("--round", type=float, default=45)
+    parser.add_argument("--round", type=float, help="seconds of faults in a round: 45, or 20 in a plan")
     parser.add_argument("--pause", type=float, default=0.01, help="longest pause of a client between operations, s")
     parser.add_argument("--snap-count", type=int, default=5000)
     parser.add_argument("--faults", type=lambda names: names.split(","), default=[], help="only these faults")
@@ -446,26 +505,31 @@ def main():
     parser.add_argument("--go-on", action="store_true", help="do not stop at a violation")
     parser.add_argument("--keep", action="store_true")
     args = parser.parse_args()
-    if args.mix and not set(args.mix.split(",")) <= {"ox", "java", "release"}:
-        parser.error("--mix takes ox, java or release for each member")
-    if args.linearizable_reads and "java" in args.mix:
+    args.round = args.round or (20 if args.plans else 45)
+    if any(kinds and not set(kinds.split(",")) <= {"ox", "java", "release"} for kinds in (args.mix, args.observers)):
+        parser.error("--mix and --observers take ox, java or release for each member")
+    if args.linearizable_reads and "java" in args.mix + args.observers:
         parser.error("Java members have no linearizable reads")
+    if args.plans and any(vars(args)[name] != parser.get_default(name) for name in {*vars(plans.draw(0)), "members", "minutes"} - {"seed"}):
+        parser.error("with --plans, the seeds choose the members and their settings, and each ensemble runs one round")
     why = obstacle()
     if why:
         print(f"SKIP faults: {why}\n0 passed, 0 failed, 1 skipped")
         return 0
-    campaign = Campaign(args)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    try:
-        rounds, good = campaign.run()
-    finally:
-        campaign.close()
-    failed = rounds - good + (1 if campaign.violations and rounds == good else 0)
+    totals = Counter()
+    good, failed = (0, 0) if args.plans else carry_out(args, totals)
+    for plan in map(plans.draw, range(args.seed, args.seed + args.plans)):
+        print(f"plan: {plan}", flush=True)
+        passed, broke = carry_out(argparse.Namespace(**vars(args) | vars(plan)), totals)
+        good += passed and not broke
+        failed += broke
+        if failed and not args.go_on:
+            break
+    print(", ".join(f"{count:d} {name}" for name, count in totals.items()))
     print(f"{good} passed, {failed} failed, 0 skipped")
     return 1 if failed or not good else 0
 
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["--judge"]:
-        sys.exit(judge_again(sys.argv[2]))
     sys.exit(main())

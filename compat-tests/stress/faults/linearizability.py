@@ -1,4 +1,4 @@
-"""Has Porcupine judge the history of a round. Unlike checker.py, it sees only values and times, and no zxid."""
+"""Has Porcupine judge the history of a round. Unlike the model, it sees only values and times, and no zxid."""
 
 import json
 import subprocess
@@ -10,9 +10,9 @@ from client import OK, UNKNOWN, Record
 NEVER_NS = 1 << 62
 
 
-def reads(history: list[Record], java: Collection[int], needs_sync: bool) -> Iterator[tuple[Record, float]]:
+def reads(history: list[Record], lax: Collection[int], needs_sync: bool) -> Iterator[tuple[Record, float]]:
     """Yields each read that must be linearizable, with its start. With `needs_sync`, that is the start of the sync
-    just before it on the same connection. Java servers promise nothing."""
+    just before it on the same connection. The `lax` members promise nothing."""
     previous: dict[int, Record] = {}
     for record in history:
         before, previous[record.session] = previous.get(record.session), record
@@ -20,12 +20,12 @@ def reads(history: list[Record], java: Collection[int], needs_sync: bool) -> Ite
             continue
         if not needs_sync:
             yield record, record.invoked
-        elif before and (before.kind, before.outcome, before.server) == ("sync", OK, record.server) and record.server not in java:
+        elif before and (before.kind, before.outcome, before.server) == ("sync", OK, record.server) and record.server not in lax:
             yield record, before.invoked
 
 
-def operations(history: list[Record], java: Collection[int], needs_sync: bool) -> list[dict[str, object]]:
-    chosen = list(reads(history, java, needs_sync))
+def operations(history: list[Record], lax: Collection[int], needs_sync: bool) -> list[dict[str, object]]:
+    chosen = list(reads(history, lax, needs_sync))
     # A write with an unknown outcome that nobody has read cannot change the verdict, and would slow the search.
     seen = {record.value for record, _ in chosen}
     chosen += [(record, record.invoked) for record in history

@@ -1,6 +1,5 @@
 """Members of an ensemble: each on a host and a file system of its own."""
 
-import glob
 import os
 import re
 import shlex
@@ -9,20 +8,23 @@ import struct
 import subprocess
 import time
 import zlib
+from bisect import bisect_right
 from pathlib import Path
 
-from client import Gone, Session
+from client import Gone, Session, get_request
 from harness.client import mode, word
 from harness.hosts import run
 from harness.programs import Program
 from harness.server import REACTORS, Server
+from harness.wire import read_mode
 
 QUORUM, ELECTION, CLIENT = 2888, 3888, 2181
-STANDALONE_CLIENT, ADMIN = 2182, 8080
+STANDALONE_CLIENT, ADMIN, OBSERVER_MASTER = 2182, 8080, 2191
 
 
 class Member:
-    def __init__(self, network, n, count, kind, command, folder, disk, tick, extra=()):
+    def __init__(self, network, n, count, kind, command, folder, disk, tick, extra=(), observers=()):
+        self.observers = observers
         self.network, self.n, self.kind, self.folder, self.disk = network, n, kind, folder, disk
         self.process, self.paused = None, False
         self.home = disk.mount if disk else f"{folder}/disk"
@@ -35,7 +37,7 @@ class Member:
         if n % 2 == 1:
             # The trees are small: as leaders these bring others up to date from their log files, the others copy everything.
             lines.append("snapshotSizeFactor=100")
-        self.settings, self.logs_whole_from = lines + list(extra), 0
+        self.settings = lines + list(extra)
         self.write_config("standalone.cfg", [f"clientPort={STANDALONE_CLIENT}"])
         self.configure(count)
         self.prepare()
@@ -45,7 +47,8 @@ class Member:
             file.write("\n".join(self.settings + lines) + "\n")
 
     def configure(self, count):
-        servers = [f"server.{m}={self.network.address(m)}:{QUORUM}:{ELECTION}:participant" for m in range(1, count + 1)]
+        servers = [f"server.{m}={self.network.address(m)}:{QUORUM}:{ELECTION}:{'observer' if m in self.observers else 'participant'}"
+                   for m in range(1, count + 1)]
         self.write_config("zoo.cfg", [f"clientPort={CLIENT}", *servers])
 
     def prepare(self):
@@ -97,16 +100,29 @@ class Member:
         """zxid -> digest of the tree, of those it keeps."""
         return dict(re.findall(r"^([0-9a-f]+): (-?\d+)$", self.word("hash"), re.M))
 
-    def distrust_older_logs(self):
-        """After a data fault, the logs so far may have gaps."""
-        if found := re.search(r"^Zxid: (\w+)", self.word("srvr", wait=30), re.M):
-            self.logs_whole_from = int(found.group(1), 16) + 1
+    def committed(self, since, wait):
+        """zxid -> bytes of the logged transactions after `since` that this member has applied. Nothing unless it serves."""
+        status = self.word("srvr", wait)
+        applied = re.search(r"^Zxid: (\w+)", status, re.M)
+        if not applied or read_mode(status) not in ("leader", "follower", "observer"):
+            return {}
+        try:
+            return {zxid: body for zxid, body in self.logged(since).items() if zxid <= int(applied.group(1), 16)}
+        except OSError:
+            # A fault has removed a file or the disk.
+            return {}
+
+    def zxids_of(self, kind):
+        """Those in the names of the logs or the snapshots, in order."""
+        names = (re.fullmatch(rf"{kind}\.([0-9a-f]+)", name) for name in os.listdir(f"{self.home}/data/version-2"))
+        return sorted(int(name.group(1), 16) for name in names if name)
 
     def logged(self, since):
-        """zxid -> bytes of each transaction in the log files, from a zxid on, as far as nothing is missing between them."""
-        records, since = {}, max(since, self.logs_whole_from)
-        for name in glob.glob(f"{self.home}/data/version-2/log.*"):
-            with open(name, "rb") as file:
+        """zxid -> bytes of each transaction in the log files after a zxid."""
+        records = {}
+        firsts = self.zxids_of("log")
+        for first in firsts[max(bisect_right(firsts, since) - 1, 0):]:
+            with open(f"{self.home}/data/version-2/log.{first:x}", "rb") as file:
                 data = file.read()
             at = 16
             while at + 12 <= len(data):
@@ -114,32 +130,37 @@ class Member:
                 if length <= 0 or at + 12 + length + 1 > len(data) or data[at + 12 + length] != 0x42:
                     break
                 body = data[at + 12:at + 12 + length]
-                if zlib.adler32(body) != checksum:
-                    break
-                zxid = struct.unpack_from(">q", body, 12)[0]
-                records[zxid] = body
+                zxid = int.from_bytes(body[12:20])
+                if zxid > since:
+                    if zlib.adler32(body) != checksum:
+                        break
+                    records[zxid] = body
                 at += 12 + length + 1
         if self.kind == "java":
             # It keeps its logs when everything is copied to it, and lacks what others wrote meanwhile: the copy is a snapshot whose
             # transaction is in no log of its own.
-            snapshots = [int(name.rsplit(".", 1)[1], 16) for name in glob.glob(f"{self.home}/data/version-2/snapshot.*")]
-            since = max([since] + [zxid for zxid in snapshots if zxid not in records])
+            since = max([since] + [zxid for zxid in self.zxids_of("snapshot") if zxid not in records])
         return {zxid: body for zxid, body in records.items() if zxid >= since}
 
-    def nodes(self, paths):
-        """path -> (value, mzxid, version), through this member, caught up."""
-        history = []
-        session = Session({self.n: self.address()}, lambda members: self.n, history, 5)
+    def read_tree(self, base, frames):
+        """Reads a znode and its children after a sync, for the model to compare."""
+        session = Session({self.n: self.address()}, lambda members: self.n, [], frames, 5)
         for patience in range(50):
             try:
-                found = {}
                 session.sync("/")
-                for path in paths:
-                    record = session.get(path)
-                    if record.outcome == "ok":
-                        found[path] = (record.value, record.mzxid, record.version)
+                children = session.children(base) or []
+                session.many([get_request(base)] + [get_request(f"{base}/{name}") for name in children])
                 session.end()
-                return found, history[-1].zxid if history else 0
+                return
             except Gone:
                 time.sleep(0.3)
         raise RuntimeError(f"member {self.n} cannot be read: {self.said(5)}")
+
+
+def quorum_tls(folder, addresses):
+    """Makes one certificate for all members, and returns their settings."""
+    names = ",".join(f"IP:{address}" for address in addresses)
+    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=member", "-addext", f"subjectAltName={names}",
+        "-keyout", f"{folder}/key.pem", "-out", f"{folder}/trusted.pem")
+    Path(folder, "member.pem").write_text(Path(folder, "key.pem").read_text() + Path(folder, "trusted.pem").read_text())
+    return ["sslQuorum=true", f"ssl.quorum.keyStore.location={folder}/member.pem", f"ssl.quorum.trustStore.location={folder}/trusted.pem"]

@@ -10,9 +10,11 @@ if [ -z "${SERVER_CMD:-}" ]; then
     SERVER_CMD="${CARGO_TARGET_DIR:-$ROOT/target}/$folder/oxkeeper server"
 fi
 server="$(with_delays "$SERVER_CMD")" || exit 1
-args=(--server "$server")
-# Members of Java are asked for by --mix.
-case " $* " in *java*) resolve zookeeper || exit 1; args+=(--java "$LIB/java-server") ;; esac
+# The simulator's model judges the rounds. SIMULATOR names a build of the example `simulate` that exists already.
+[ -n "${SIMULATOR:-}" ] || "$ROOT/scripts/simulate" --help >/dev/null || exit 1
+args=(--server "$server" --simulator "${SIMULATOR:-${CARGO_TARGET_DIR:-$ROOT/target}/debug/examples/simulate}")
+# Members of Java are asked for by --mix, --observers or --plans.
+case " $* " in *java* | *--plans*) resolve zookeeper || exit 1; args+=(--java "$LIB/java-server") ;; esac
 case " $* " in *release*) release="$("$COMPAT/stress/partial/programs.sh" release)" || exit 1; args+=(--release "$release") ;; esac
 if command -v go >/dev/null; then
     (cd "$COMPAT/stress/faults/porcupine" && GOPATH="$CACHE/go" go build -modcacherw -buildvcs=false -o "$CACHE/porcupine" .) || exit 1
@@ -20,5 +22,4 @@ if command -v go >/dev/null; then
 else
     echo "SKIP Porcupine: Go is not installed"
 fi
-python3 "$COMPAT/stress/faults/checker_test.py" || exit 1
 exec python3 "$COMPAT/stress/faults/faults.py" "${args[@]}" "$@"
