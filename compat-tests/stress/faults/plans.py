@@ -30,7 +30,7 @@ class Plan:
     snap_count: int
 
     def __str__(self) -> str:
-        return " ".join(f"{name}={value}" for name, value in vars(self).items() if value)
+        return " ".join(f"{name}={value}" for name, value in vars(self).items() if value is not False and value != "")
 
 
 def draw(seed: int) -> Plan:
