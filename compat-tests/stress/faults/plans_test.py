@@ -13,7 +13,8 @@ PLANS_PER_TEST = 8
 
 
 def real_ensemble(test):
-    for mark in (pytest.mark.root, pytest.mark.needs("go"), pytest.mark.load(2)):
+    # It runs alone, and so after the step `seeds`, which has then built the simulator.
+    for mark in (pytest.mark.root, pytest.mark.needs("rust", "go", "openssl", "nftables", "cc"), pytest.mark.load("all")):
         test = mark(test)
     return test
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# run.sh ARGS...: starts the campaign of faults with the servers it needs; scripts/campaign-faults calls it.
+# run.sh ARGS...: starts the campaign of faults with the servers it needs; scripts/campaign faults calls it.
 #   SERVER_CMD         the server under test (default: our own, built here)
 #   CAMPAIGN_PROFILE   its Cargo profile (default quick)
 . "$(dirname "$0")/../../lib/common.sh"
