@@ -1,0 +1,37 @@
+"""The long runs of the simulator. SIMULATION_FROM is the first seed."""
+
+import os
+import subprocess
+
+import pytest
+from harness.programs import ROOT
+
+FIRST_SEED = int(os.environ.get("SIMULATION_FROM") or 0)
+SEEDS_PER_TEST = 10_000
+
+pytestmark = pytest.mark.needs("rust")
+
+
+def simulate(*options):
+    subprocess.run([ROOT / "scripts/simulate", *map(str, options), "--threads", str(len(os.sched_getaffinity(0)))], check=True)
+
+
+@pytest.mark.slow(reason="compiles the simulator, and runs 10,000 seeds", minutes=18)
+@pytest.mark.parametrize("part", range(5))
+def test_strict_and_disaster_seeds(part):
+    simulate("--model", "--seeds", SEEDS_PER_TEST, "--from", FIRST_SEED + part * SEEDS_PER_TEST)
+
+
+@pytest.mark.slow(reason="compiles the simulator, and runs 10,000 seeds", minutes=18)
+def test_mild_seeds():
+    simulate("--mode", "mild", "--model", "--seeds", SEEDS_PER_TEST, "--from", FIRST_SEED)
+
+
+@pytest.mark.slow(reason="some mutants need thousands of seeds", minutes=40)
+def test_all_mutants_are_found():
+    simulate("--mutants")
+
+
+@pytest.mark.slow(reason="checks every sequence of three accidents and commands", minutes=40)
+def test_sequences_of_three():
+    simulate("--sequences", 3)
