@@ -3,6 +3,7 @@
 import os
 import re
 import shlex
+import signal
 import tempfile
 from collections.abc import Generator
 from pathlib import Path
@@ -34,6 +35,9 @@ def pytest_configure(config: pytest.Config) -> None:
     # The workers of pytest-xdist inherit the environment, and report to this process.
     if hasattr(config, "workerinput"):
         return
+
+    # scripts/test stops a step with SIGTERM. The test then removes its files, as after Ctrl-C.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     os.environ["PYTHONPATH"] = str(programs.COMPAT)
     os.environ["SERVER_CMD"] = shlex.join(programs.under_test().command)

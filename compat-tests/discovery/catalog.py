@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import os
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -36,6 +37,10 @@ def obstacle(item: pytest.Item) -> str:
 
 
 def needs(item: pytest.Item) -> list[str]:
+    for pom in (pom for marker in item.iter_markers("java") for pom in marker.args):
+        if not (programs.COMPAT / f"lib/poms/{pom}.xml").exists():
+            raise pytest.UsageError(f"{item.nodeid} needs the jars of {pom}, but lib/poms has no {pom}.xml")
+
     names = {":".join(["java", *marker.args]) for marker in item.iter_markers("java")}
     names.update(name for marker in item.iter_markers("needs") for name in marker.args)
     return sorted(names)
@@ -45,7 +50,11 @@ def load(item: pytest.Item) -> float:
     marker = item.get_closest_marker("load")
     if marker is None:
         return DEFAULT_LOAD
-    return float("inf" if marker.args[0] == "all" else marker.args[0])
+
+    cores = str(marker.args[0])
+    if not re.fullmatch(r"all|\d+(\.\d+)?", cores):
+        raise pytest.UsageError(f"{item.nodeid} has the load {cores}: give a number of cores, or all")
+    return float("inf" if cores == "all" else cores)
 
 
 def describe(item: pytest.Item) -> Entry:

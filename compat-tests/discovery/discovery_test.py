@@ -52,6 +52,13 @@ def test_a_program_that_fails_is_a_failure_whatever_it_prints(project):
     assert (code, output.splitlines()[-1]) == (1, "3 passed, 1 failed, 0 skipped"), output
 
 
+def test_a_program_that_prints_a_failure_fails_whatever_its_exit_code(project):
+    add(project, "run.sh", "#!/bin/sh\necho 'FAIL one is broken'")
+
+    code, output = run(project)
+    assert (code, output.splitlines()[-1]) == (1, "0 passed, 1 failed, 0 skipped"), output
+
+
 def test_the_catalog_has_the_needs(project, tmp_path):
     add(project, "run.sh", '#!/bin/sh\n# scenario: needs=java:kafka,go load=all\n# scenario: name=long minutes=2 slow="it is long"')
     add(project, "table.py", "from harness.scenarios import scenarios\ntest = scenarios([('row', str, {1: 'release', 2: 'java38'})])")
@@ -65,6 +72,8 @@ def test_the_catalog_has_the_needs(project, tmp_path):
     ("minutes=5", "give a reason"),
     ("slow=long minutes=90", "must be at most"),
     ("smoke needs=java", "must not be slow or need anything"),
+    ("load=lots", "give a number of cores"),
+    ("needs=java:curater", "has no curater.xml"),
     ("need=java", "need is not a key"),
 ])
 def test_wrong_markers_are_refused(project, line, message):
@@ -78,7 +87,7 @@ def test_java_must_be_declared(project):
     add(project, "run.sh", f"#!/bin/bash\n. {project}/lib/common.sh\nresolve zookeeper")
 
     code, output = run(project)
-    assert code == 1 and "does not state that it needs java" in output
+    assert code == 1 and "pytest.mark.java" in output
 
 
 def test_only_java_skips_the_tests_of_oxkeeper(project):

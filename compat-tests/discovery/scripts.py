@@ -71,7 +71,7 @@ class Script(pytest.File):
 
 
 class Run(pytest.Item):
-    """Passes if the program exits with 0. The totals that the program prints count in place of this one test."""
+    """Passes if the program exits with 0, and prints no verdict FAIL. The totals that the program prints count in place of this one test."""
 
     def __init__(self, arguments: str, **node: Any) -> None:
         super().__init__(**node)
@@ -87,11 +87,14 @@ class Run(pytest.Item):
         with subprocess.Popen([self.path, *words], cwd=programs.ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, errors="replace") as process:
             assert process.stdout
+            first_failure = ""
             for line in process.stdout:
                 self.relay(line)
+                if line.startswith("FAIL ") and not first_failure:
+                    first_failure = line.removeprefix("FAIL ").strip()
 
-        if process.returncode:
-            pytest.fail(f"the program has exited with {process.returncode}")
+        if first_failure or process.returncode:
+            pytest.fail(first_failure or f"the program has exited with {process.returncode}")
 
     def relay(self, line: str) -> None:
         """Prints at once, so that the log of a stopped run shows how far it came."""

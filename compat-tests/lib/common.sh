@@ -43,7 +43,7 @@ choose_server() {
 # folder, so that running processes keep theirs.
 resolve() {
     local pom="$LIB/poms/$1.xml" dir
-    [ -z "${JAVA_IS_UNDECLARED:-}" ] || { note "this test uses Java, but does not state that it needs java"; return 1; }
+    [ -z "${JAVA_IS_UNDECLARED:-}" ] || { note "this test uses Java: give it pytest.mark.java, or needs=java"; return 1; }
     dir="$CACHE/$1-$(sha256sum <"$pom" | cut -c1-12)"
     (
         flock 9

@@ -35,7 +35,7 @@ def parse_arguments() -> argparse.Namespace:
     group.add_argument("--rest", action="store_true", help="run what CI runs after the default tests: all others that are not slow")
     group.add_argument("--slow", action="store_true", help="run the slow tests, on an optimized server; takes hours")
     group.add_argument("--full", action="store_true", help="run all tests, on an optimized server")
-    group.add_argument("--list", action="store_true", help="print the steps, and the files with scenarios")
+    group.add_argument("--list", action="store_true", help="print the steps, and the files with scenarios; with --verbose, the scenarios too")
     group.add_argument("--list-slow", action="store_true", help="print the slow tests, each with its reason, its time and its part")
     group.add_argument("--parts", action="store_true", help="print the numbers of the parts of the slow tests, as JSON")
 
@@ -80,7 +80,7 @@ def choose(options: argparse.Namespace, collect: Callable[[], list[Scenario]], h
     wanted: set[Scenario] = set()
     for name in names - {step.name for step in steps}:
         if not (found := called(name, scenarios)):
-            sys.exit(f"none of the chosen tests is called {name}; scripts/test --list prints the names, and --list-slow the slow tests")
+            sys.exit(f"none of the chosen tests is called {name}; scripts/test --list prints the files, and --list --verbose their scenarios")
         wanted.update(found)
 
     named = [scenario for scenario in scenarios if scenario in wanted]
@@ -93,16 +93,18 @@ def print_list(options: argparse.Namespace, scenarios: list[Scenario]) -> None:
     elif options.list_slow:
         print_slow(slow_parts(scenarios))
     else:
-        print_files(scenarios)
+        print_files(scenarios, options.verbose)
 
 
-def print_files(scenarios: list[Scenario]) -> None:
+def print_files(scenarios: list[Scenario], with_names: bool) -> None:
     print(*(step.name for step in FIXED_STEPS), sep="\n")
 
     in_all = Counter(scenario.file for scenario in scenarios)
     slow = Counter(scenario.file for scenario in scenarios if scenario.slow_reason)
     for file, count in in_all.items():
         print(f"{file:<36}{count - slow[file]:>4} in CI{slow[file]:>5} slow")
+        if with_names:
+            print(*(f"    {scenario.name}" for scenario in scenarios if scenario.file == file), sep="\n")
 
 
 def print_slow(parts: list[list[Scenario]]) -> None:

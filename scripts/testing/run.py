@@ -35,7 +35,8 @@ def report(job: Job, counts: Counts, verbose: bool) -> None:
         failures = [line for line in lines[:-TAIL_LINES] if re.search(r"^FAIL|^error|FAILED$|panicked at", line)]
         excerpt = failures[:TAIL_LINES] + lines[-TAIL_LINES:]
     else:
-        print(f"=== {job.step.name} passed in {job.seconds:.0f} s")
+        is_skipped = counts.skipped and not counts.passed
+        print(f"=== {job.step.name} {'skipped' if is_skipped else 'passed'} in {job.seconds:.0f} s")
         excerpt = []
     for line in lines if verbose else excerpt:
         print(f"    {line}")
