@@ -5,6 +5,7 @@ pub(super) mod contacts;
 pub(super) mod failover;
 pub(super) mod healing;
 pub(super) mod health;
+pub(super) mod hold_watch;
 pub(super) mod slow_disk;
 pub(super) mod undecided;
 mod voter_reports;
@@ -21,6 +22,7 @@ use crate::state::tree::Tree;
 use failover::Failover;
 use healing::GuardLog;
 use health::Vitals;
+use hold_watch::HoldWatch;
 use slow_disk::DiskLag;
 use undecided::Undecided;
 use voter_reports::VoterReports;
@@ -36,6 +38,7 @@ pub(super) struct Quorum {
     pub guard_log: GuardLog,
     pub failover: Failover,
     pub reports: VoterReports,
+    pub hold_watch: HoldWatch,
     pub disk: DiskLag,
     pub vitals: Vitals,
     /// When the core last refused packets. The silence of its peers counts from then at the earliest.
@@ -75,6 +78,7 @@ impl Quorum {
             guard_log: Default::default(),
             failover: Failover::new(membership.me(), settings.health),
             reports: VoterReports::new(settings.health),
+            hold_watch: HoldWatch::new(membership.me(), settings.health),
             disk: Default::default(),
             vitals: Vitals::new(membership.me(), settings.health, settings.times.sync_ms),
             reading_since_ms: 0,

@@ -120,7 +120,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     pub(super) fn vote_received(&mut self, from: ServerId, notification: &Notification, extension: Option<&Extension>) {
         let Some(quorum) = self.quorum else { return };
-        quorum.note_contact(from, extension, self.cx.now);
+        quorum.note_contact(from, notification.state, extension, self.cx.now);
 
         // A notification with a report is only its carrier.
         if let Some(report) = extension.filter(|extension| extension.voter_report().is_some()) {

@@ -107,6 +107,9 @@ impl<S: SharedTree> Step<'_, S> {
         }
         self.enter_epoch(epoch);
         self.answer_ignored_votes();
+        if let Some(quorum) = self.quorum {
+            quorum.hold_watch.reset();
+        }
 
         let mode = self.role.mode();
         self.cx.emit(Output::Job(Job::CompleteSync));

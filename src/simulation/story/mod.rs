@@ -12,6 +12,7 @@ use super::coverage::Fault;
 use super::driver::{Death, Process};
 use super::inject::copies;
 use super::phases::RECOVERY_MS;
+use super::plan::Plan;
 use super::world::World;
 use super::{Options, evaluate};
 use crate::member::Mode;
@@ -48,12 +49,18 @@ impl Story {
     /// Starts three voters. Returns when they serve, with their leader and its followers in the order of their ids.
     #[track_caller]
     fn begin() -> (Story, Server, [Server; 2]) {
+        Story::begin_with(plan::three_voters())
+    }
+
+    /// Like [`Story::begin`], for a variant of that plan. Observers come after the voters.
+    #[track_caller]
+    fn begin_with(plan: Plan) -> (Story, Server, [Server; 2]) {
         let logs = tracing_subscriber::fmt().without_time().with_target(false).with_ansi(false).with_test_writer();
         let details_until = if std::env::var_os(DETAILS_VARIABLE).is_some() { i64::MAX } else { 0 };
         let options =
             Options { verbose: true, details_between: Some((0, details_until)), traced: true, ..Options::default() };
 
-        let mut world = World::new(plan::three_voters(), StdRng::seed_from_u64(SEED), options);
+        let mut world = World::new(plan, StdRng::seed_from_u64(SEED), options);
         // This turns off the driver's own hazards, such as a power cut during a sync.
         world.is_calm = true;
 
@@ -61,8 +68,8 @@ impl Story {
         story.wait_until("all members serve", |story| story.world.serves());
 
         let leader = story.world.history.newest_leader();
-        let followers = Vec::from_iter((0..story.world.nodes.len()).filter(|n| *n != leader).map(Server));
-        (story, Server(leader), followers.try_into().expect("there are three members"))
+        let followers = Vec::from_iter((0..story.world.plan.voters).filter(|n| *n != leader).map(Server));
+        (story, Server(leader), followers.try_into().expect("there are three voters"))
     }
 
     /// Ends all faults, and makes a seed's last checks: every member's tree and files must hold the committed history, and
@@ -160,10 +167,18 @@ impl Story {
     /// Nothing passes between this member and the others until [`Story::heal`]. Its clients still reach it.
     #[track_caller]
     fn cut_off(&mut self, server: Server) {
-        self.tell(format_args!("cut off {server:?}"));
-        for other in 0..self.world.nodes.len() {
-            self.world.partition(server.0, other, i64::MAX);
-            self.world.partition(other, server.0, i64::MAX);
+        self.cut_off_together(&[server]);
+    }
+
+    /// Like [`Story::cut_off`], but these members still reach each other.
+    #[track_caller]
+    fn cut_off_together(&mut self, servers: &[Server]) {
+        self.tell(format_args!("cut off {servers:?}"));
+        for other in (0..self.world.nodes.len()).filter(|n| !servers.contains(&Server(*n))) {
+            for server in servers {
+                self.world.partition(server.0, other, i64::MAX);
+                self.world.partition(other, server.0, i64::MAX);
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! The ensemble of every story: three voters with an empty tree, short ticks and otherwise the default settings.
+//! The ensemble of a story: three voters with an empty tree, short ticks and otherwise the default settings.
 
 use crate::config::Config;
 use crate::disk::{Filling, LogOptions};
@@ -9,6 +9,12 @@ use crate::simulation::size::Size;
 use crate::telemetry::metrics::Provider;
 
 pub const SESSION_TIMEOUT_MS: i64 = 6_000;
+pub const SYNC_LIMIT_MS: i64 = 5_000;
+
+/// Three voters and an observer, whose clients have sessions of eight times `syncLimit`.
+pub fn long_sessions_and_observer() -> Plan {
+    Plan { observers: 1, session_timeout_ms: 8 * SYNC_LIMIT_MS as i32, ..three_voters() }
+}
 
 pub fn three_voters() -> Plan {
     let config = Config {

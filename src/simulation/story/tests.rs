@@ -1,11 +1,13 @@
 //! The stories. Each name begins with the id of its invariant. The tests at the end show that each story can fail.
 
-use super::Story;
 use super::clients::{create, create_ephemeral};
-use super::plan::SESSION_TIMEOUT_MS;
+use super::plan::{SESSION_TIMEOUT_MS, SYNC_LIMIT_MS, long_sessions_and_observer};
+use super::{Server, Story};
 use crate::member::Mode;
 use crate::mutant::{self, Mutant};
 use crate::simulation::clients::Request;
+
+const OBSERVER: Server = Server(3);
 
 #[test]
 fn d1_an_acknowledged_write_survives_the_crash_of_the_leader() {
@@ -135,6 +137,38 @@ fn d14_a_read_after_sync_on_a_deposed_leader_is_not_stale() {
 
     assert_eq!(story.reply(sync).err(), None);
     assert_eq!(story.read(reader, "/a"), Ok("new".into()));
+    story.end();
+}
+
+#[test]
+fn f3_a_cut_off_member_closes_long_sessions_after_the_sync_limit() {
+    for role in [Mode::Following, Mode::Leading, Mode::Observing] {
+        let (mut story, leader, [follower, _]) = Story::begin_with(long_sessions_and_observer());
+        let members = [leader, follower, OBSERVER];
+        let cut = members.into_iter().find(|member| story.role(*member) == Some(role)).unwrap();
+        let client = story.connect(cut);
+
+        story.cut_off(cut);
+        story.wait(SYNC_LIMIT_MS - 500);
+        assert!(story.is_connected(client), "{role:?}");
+
+        story.wait(2_000);
+        assert!(!story.is_connected(client), "{role:?}");
+        story.end();
+    }
+}
+
+#[test]
+fn f3_a_member_whose_peers_are_gone_closes_long_sessions_before_the_sync_limit() {
+    let (mut story, leader, [follower, other]) = Story::begin_with(long_sessions_and_observer());
+    let client = story.connect(follower);
+
+    // The follower cannot tell this from a firewall that rejects its connections.
+    story.stop(leader);
+    story.stop(other);
+    story.wait(SYNC_LIMIT_MS - 1_000);
+
+    assert!(!story.is_connected(client));
     story.end();
 }
 

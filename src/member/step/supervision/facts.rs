@@ -6,6 +6,7 @@ use crate::member::clients::lease::Leases;
 use crate::member::quorum::Quorum;
 use crate::member::quorum::failover;
 use crate::member::quorum::health::{self, Health, LearnerFacts};
+use crate::member::quorum::hold_watch::{self, Activity};
 use crate::member::role::{Leading, Role};
 use crate::member::{Member, Mode, Now, Settings, Status};
 
@@ -187,6 +188,21 @@ impl View<'_> {
             dialling_ms: if let Role::Connecting(_, dial) = role { dial.elapsed_ms(now.ms()) } else { 0 },
             others_serve: has_prompt_leader || quorum.reports.serving_epoch(now.ms()) > 0,
             learners: learners.collect(),
+        }
+    }
+
+    pub(super) fn hold_facts(&self) -> hold_watch::Facts {
+        let activity = match self.role {
+            Role::Looking(..) if !self.is_blocked => Activity::Voting,
+            Role::Connecting(..) if !self.is_blocked => Activity::Dialling,
+            _ => Activity::Joining,
+        };
+
+        hold_watch::Facts {
+            activity,
+            others_serve: self.quorum.reports.serving_epoch(self.now.ms()) > 0,
+            is_past_sync_limit: self.now.silence_ms(self.current_ms()) >= self.settings.times.sync_ms,
+            voters: Voters::of(self.quorum.membership.active()),
         }
     }
 

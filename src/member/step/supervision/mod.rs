@@ -1,5 +1,5 @@
-//! Drives [`crate::member::quorum::failover`], [`crate::member::quorum::health`] and [`crate::member::quorum::slow_disk`] from the heartbeat timer and from the reports on
-//! the election port, and carries out their decisions. Also ends a role whose tree is in doubt.
+//! Drives `failover`, `health`, `hold_watch` and `slow_disk` of [`crate::member::quorum`] from the heartbeat timer and from
+//! the reports on the election port, and carries out their decisions. Also ends a role whose tree is in doubt.
 
 mod facts;
 mod reports;
@@ -47,6 +47,7 @@ impl<S: SharedTree> Step<'_, S> {
             leading.report_to_learners(quorum, &mut self.cx);
         }
         self.watch_health(is_blocked);
+        self.watch_hold();
 
         let decision_ms = self.quorum.as_ref().and_then(|it| it.failover.deadline()).filter(|at_ms| *at_ms > now_ms);
         self.timers.next_heartbeat_ms = earliest([decision_ms, Some(now_ms + self.cx.settings.health.heartbeat_ms)]);
@@ -128,10 +129,19 @@ impl<S: SharedTree> Step<'_, S> {
             _ if facts.log_wait_ms >= sync_ms => {
                 clients.give_up_hold(CloseReason::NoLeader, "the transaction log has been stalled for syncLimit", cx);
             }
-            _ if unproven_ms >= sync_ms && facts.others_serve => {
-                clients.give_up_hold(CloseReason::NoLeader, "other members serve, and this one cannot join them", cx);
-            }
             _ => {}
+        }
+    }
+
+    fn watch_hold(&mut self) {
+        let Some(facts) = self.view().filter(|_| self.clients.hold.is_some()).map(|view| view.hold_facts()) else {
+            return;
+        };
+
+        if let Some(quorum) = self.quorum
+            && let Some(why) = quorum.hold_watch.tick(&facts, self.cx.now.ms())
+        {
+            self.clients.give_up_hold(CloseReason::NoLeader, why, &mut self.cx);
         }
     }
 
@@ -174,7 +184,10 @@ impl<S: SharedTree> Step<'_, S> {
         {
             let me = quorum.me;
             match quorum.failover.tick(&facts, &quorum.reports, self.cx.now) {
-                Some(Verdict::Superseded) => self.cx.end_role("other members serve in a later epoch"),
+                Some(Verdict::Superseded) => {
+                    quorum.hold_watch.note_early_election();
+                    self.cx.end_role("other members serve in a later epoch");
+                }
                 Some(Verdict::Depose) => {
                     let silence_ms = self.cx.now.silence_ms(facts.heard_ms);
                     let why = format!("it has been silent for {silence_ms} ms, and a quorum agrees to replace it");
@@ -208,6 +221,7 @@ impl<S: SharedTree> Step<'_, S> {
         }
 
         quorum.failover.deposed(leadership, by, cx.now.ms());
+        quorum.hold_watch.note_early_election();
         if cx.status.is_in_epoch() {
             cx.end_role(format!("server.{by} reports that a quorum has found the leader silent"));
         }

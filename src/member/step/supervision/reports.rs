@@ -41,8 +41,17 @@ impl Quorum {
     }
 
     /// A notification has arrived on the election port.
-    pub(in crate::member) fn note_contact(&mut self, from: ServerId, extension: Option<&Extension>, now: Now) {
+    pub(in crate::member) fn note_contact(
+        &mut self,
+        from: ServerId,
+        state: PeerState,
+        extension: Option<&Extension>,
+        now: Now,
+    ) {
         self.arbiter.note_contact(from, now.ms());
+        if self.election.membership().is_voter(from) {
+            self.hold_watch.note_voter(from, extension.is_none().then_some(state), now.ms());
+        }
 
         if extension.is_some() {
             self.reports.add_recipient(from);

@@ -313,6 +313,9 @@ fn a_distant_member_raises_a_short_timeout_up_to_the_maximum() {
 fn a_connection_is_held_for_as_long_as_its_lease_runs() {
     let (mut world, client) = follower_with_client();
     world.peer_closes(world.leader_link());
+    world.wake();
+    world.connect_to_leader();
+
     for (ms, is_closed) in [(2_800, false), (200, true)] {
         world.advance(ms);
         world.wake();
