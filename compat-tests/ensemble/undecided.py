@@ -25,7 +25,9 @@ def propose_alone(ensemble: Ensemble) -> None:
 
     for n in (1, 2):
         ensemble.kill(n)
-    wait_for(lambda: "stepping down as leader" in ensemble.log(3))
+    # If the member still held the client, it would submit the write again under the next leader.
+    wait_for(lambda: "disconnecting the clients that waited for a leader" in ensemble.log(3))
+    client.drop()
 
 
 def tree_after_a_write(ensemble: Ensemble) -> str:
