@@ -105,6 +105,7 @@ mutants! {
     DialTimeoutFixed = "mild: each attempt to connect to a leader is given up after one second",
     UndecidedApplied = "a member applies its uncommitted proposals when its role ends, so that a TRUNC reloads the tree",
     UndecidedSkipped = "a TRUNC leaves the proposals that the leader has kept unapplied, and reloads the tree for them",
+    SyncConfirmedBySender = "a leader answers a forwarded sync at once, although it and the sender are no quorum",
 }
 
 #[cfg(any(test, feature = "simulation"))]

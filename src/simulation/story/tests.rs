@@ -141,6 +141,26 @@ fn d14_a_read_after_sync_on_a_deposed_leader_is_not_stale() {
 }
 
 #[test]
+fn d14_a_read_after_sync_on_the_observer_of_a_deposed_leader_is_not_stale() {
+    let (mut story, deposed, followers) = Story::begin_with(long_sessions_and_observer());
+    let reader = story.connect(OBSERVER);
+
+    story.cut_off_together(&[deposed, OBSERVER]);
+    let leader = story.elect(&followers);
+    let writer = story.connect(leader);
+    story.call(writer, create("/a", "new"));
+
+    assert_eq!(story.role(deposed), Some(Mode::Leading));
+    let sync = story.send(reader, Request::Sync);
+    story.wait(500);
+    story.heal();
+
+    assert_eq!(story.reply(sync).err(), None);
+    assert_eq!(story.read(reader, "/a"), Ok("new".into()));
+    story.end();
+}
+
+#[test]
 fn f3_a_cut_off_member_closes_long_sessions_after_the_sync_limit() {
     for role in [Mode::Following, Mode::Leading, Mode::Observing] {
         let (mut story, leader, [follower, _]) = Story::begin_with(long_sessions_and_observer());
@@ -200,6 +220,11 @@ fn a_story_finds_a_repeated_held_write() {
 #[test]
 fn a_story_finds_a_sync_without_a_quorum() {
     fails_with(Mutant::SyncUnconfirmed, d14_a_read_after_sync_on_a_deposed_leader_is_not_stale);
+}
+
+#[test]
+fn a_story_finds_a_sync_that_only_an_observer_confirms() {
+    fails_with(Mutant::SyncConfirmedBySender, d14_a_read_after_sync_on_the_observer_of_a_deposed_leader_is_not_stale);
 }
 
 #[track_caller]

@@ -47,8 +47,14 @@ impl Leader {
     }
 
     pub(super) fn sync(&mut self, id: LinkId, out: &mut Vec<Output>) {
-        self.syncs.push_back((self.history.last(), self.next_round(), id));
-        self.confirm_leadership(out);
+        let round = self.round_for_sync(id);
+        self.syncs.push_back((self.history.last(), round, id));
+
+        if round == self.next_round() {
+            self.confirm_leadership(out);
+        } else {
+            self.answer_confirmed_syncs(out);
+        }
     }
 
     pub(super) fn answer_confirmed_syncs(&mut self, out: &mut Vec<Output>) {

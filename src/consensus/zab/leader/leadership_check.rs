@@ -4,6 +4,11 @@
 //! as expired, only after a quorum has answered a ping that was sent after the request arrived. That quorum still
 //! followed this leader, so no other leader can have served before the request (D13, D14).
 //!
+//! A forwarded sync stands for its sender's answer to such a ping. The sender forwarded it on a link of this epoch, after
+//! the client had sent it, and a member closes that link before it accepts a later epoch. So neither the sender nor this
+//! leader had accepted a later epoch when the sync began. If the two are a quorum, no later leader can have served by then,
+//! and no ping is needed. That holds for a follower of three voters, and for the observers that it is the master of.
+//!
 //! The check needs no clock. One round of pings is in flight at a time, and confirms all requests that preceded it.
 
 use super::{Leader, Link, Step};
@@ -62,6 +67,12 @@ impl Leader {
 
     pub(crate) fn confirmed_round(&self) -> i64 {
         if mutant::is(Mutant::SyncUnconfirmed) { i64::MAX } else { self.checks.confirmed }
+    }
+
+    /// The round that a sync must wait for, which has just arrived on this link.
+    pub(super) fn round_for_sync(&self, sender: LinkId) -> i64 {
+        let is_confirmed = self.leads_with(|id| id == sender) || mutant::is(Mutant::SyncConfirmedBySender);
+        if is_confirmed { self.checks.confirmed } else { self.next_round() }
     }
 
     /// Sends the pings of [`Leader::next_round`]: at once, or when a quorum has answered the round that is in flight.

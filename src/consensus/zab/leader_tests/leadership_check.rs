@@ -1,4 +1,4 @@
-//! When a leader may report a session as expired (D13).
+//! When a leader may report a session as expired (D13), or answer a sync (D14).
 
 use super::*;
 
@@ -103,4 +103,29 @@ fn a_new_follower_is_pinged_and_a_closed_link_drops_its_revalidations() {
     let (_, round) = fixture.packets(8).pop().unwrap();
     fixture.answers(8, round);
     assert_eq!((fixture.revalidations(), fixture.refused()), (vec![], vec![(1, true)]));
+}
+
+#[test]
+fn a_sync_needs_a_round_if_its_sender_and_the_leader_are_no_quorum() {
+    let mut fixture = Fixture::of(&[1, 2, 3, 4, 5], history(&[z(1, 1)]));
+    fixture.follower_info(7, 2, 1);
+    fixture.follower_info(8, 1, 1);
+    for link in [7, 8] {
+        fixture.ack_epoch(link, 1, z(1, 1));
+    }
+    for link in [7, 8] {
+        assert!(fixture.leader.join(link, z(1, 1), &mut fixture.out).is_some());
+        fixture.ack(link, z(2, 0));
+    }
+    fixture.take();
+
+    let mut request = [0; 12].to_vec();
+    crate::wire::proto::OpCode::SYNC.0.encode(&mut request);
+    fixture.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
+    let round = fixture.round(7);
+    fixture.answers(7, round);
+    assert_eq!(fixture.packets(7), []);
+
+    fixture.answers(8, round);
+    assert_eq!(fixture.packets(7), [(kind::SYNC, Zxid(0))]);
 }

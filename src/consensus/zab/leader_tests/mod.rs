@@ -563,16 +563,16 @@ fn a_sync_is_answered_after_earlier_proposals_commit() {
     crate::wire::proto::OpCode::SYNC.0.encode(&mut request);
     fixture.propose(z(2, 1));
     fixture.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request.clone()));
-    let [(kind::PROPOSAL, _), (kind::PING, round)] = fixture.packets(7)[..] else { panic!("the quorum is not asked") };
-    fixture.receive(7, Packet::bare(kind::PING, round));
-    assert_eq!(fixture.packets(7), []);
+    assert_eq!(fixture.packets(7), [(kind::PROPOSAL, z(2, 1))]);
     fixture.ack(7, z(2, 1));
     fixture.leader.logged(z(2, 1), &mut fixture.out);
     assert_eq!(fixture.packets(7), [(4, z(2, 1)), (kind::SYNC, Zxid(0))]);
     fixture.receive(7, Packet::with(kind::REQUEST, Zxid(-1), request));
-    let [(kind::PING, round)] = fixture.packets(7)[..] else { panic!("the quorum is not asked") };
-    fixture.receive(7, Packet::bare(kind::PING, round));
-    assert_eq!(fixture.packets(7), [(kind::SYNC, Zxid(0))]);
+    assert_eq!(
+        fixture.packets(7),
+        [(kind::SYNC, Zxid(0))],
+        "the sender and the leader are a quorum, so no ping is needed"
+    );
 }
 
 #[test]

@@ -374,8 +374,7 @@ fn a_leader_answers_syncs_after_a_quorum_has_answered_a_later_ping() {
     world.sent.clear();
     sync(&mut world, client, 1);
     sync(&mut world, client, 2);
-    world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 1, OpCode::SYNC, &Raw(vec![0; 4])));
-    for (answered, follower_is_answered) in [(1, false), (2, true)] {
+    for answered in [1, 2] {
         world.settle();
         assert!(world.replies(client).is_empty());
         let ping = world.peer_reads(2, kind::PING).unwrap();
@@ -383,8 +382,21 @@ fn a_leader_answers_syncs_after_a_quorum_has_answered_a_later_ping() {
         world.peer_sends(2, kind::PING, ping.zxid, &[]);
         world.wake();
         assert_eq!(xids(&world.replies(client)), [answered]);
-        assert_eq!(world.sent[&2].iter().any(|packet| packet.kind == kind::SYNC), follower_is_answered);
     }
+}
+
+#[test]
+fn a_followers_sync_is_answered_at_once_and_confirms_no_other() {
+    let mut world = World::leader();
+    let client = world.connect_with_quorum();
+    sync(&mut world, client, 1);
+    world.settle();
+
+    // The follower may have sent it before the leader's own client began.
+    world.peer_sends(2, kind::REQUEST, Zxid(-1), &forwarded(SESSION, 1, OpCode::SYNC, &Raw(vec![0; 4])));
+    world.settle();
+    assert!(world.sent[&2].iter().any(|packet| packet.kind == kind::SYNC));
+    assert!(world.replies(client).is_empty());
 }
 
 #[test]
