@@ -19,6 +19,7 @@ const RULES: &[(&str, &str)] = &[
     ("config", "wire policy::guard"),
     ("os::threads", ""),
     ("os::platform", "os::threads"),
+    ("os::dial", "config"),
     ("os", "config"),
     ("policy::throttle", "wire"),
     ("disk::fs", "mutant wire config os::platform"),
@@ -40,14 +41,14 @@ const RULES: &[(&str, &str)] = &[
     ("telemetry::logging", "wire::printable telemetry::log_filter telemetry::log_output"),
     // JAAS files, keytabs and KDCs.
     ("security", "config os telemetry::admin"),
-    ("client", "wire config os::threads security"),
+    ("client", "wire config os::threads os::dial security"),
     ("consensus::zab", "mutant wire config disk"),
     ("consensus::election", "mutant wire config consensus::zab"),
     ("consensus::duplicate_id", ""),
     ("consensus::summary", "wire lineage"),
     ("consensus::extension", "wire consensus::summary consensus::zab consensus::election"),
     ("consensus::membership", "mutant wire config disk consensus::zab"),
-    ("survey", "config security::tls disk wire"),
+    ("survey", "config os::dial security::tls disk wire"),
     ("state::tree", "wire lineage security::auth"),
     (
         "state::engine",
@@ -64,7 +65,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     ("commands::terminal", "wire::printable"),
     ("commands::output_file", "os::platform disk"),
-    ("commands::bench", "wire config os::platform os::threads client"),
+    ("commands::bench", "wire config os::platform os::threads os::dial client"),
     ("commands::subtree", "wire client"),
     (
         "commands::cli",
@@ -314,6 +315,8 @@ const READ_INDIRECTLY: &[(&str, &str)] = &[
     ("peer_type", "compared with the server list"),
     ("request_rate_identities", "identity_rates"),
     ("request_rate_prefixes", "prefix_rates"),
+    ("prefer_ipv4_stack", "AddressFamilies::of"),
+    ("prefer_ipv6_addresses", "AddressFamilies::of"),
 ];
 
 #[test]

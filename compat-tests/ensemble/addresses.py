@@ -106,6 +106,21 @@ def all_addresses_of_ipv6(kinds):
         ensemble.end()
 
 
+def only_ipv4(kinds):
+    """With preferIPv4Stack, a port without an address refuses IPv6, unless the members have only IPv6 addresses."""
+    try:
+        socket.socket(socket.AF_INET6).bind(("::1", 0))
+    except OSError as error:
+        pytest.skip(f"no IPv6 here: {error}")
+
+    for host, accepts_ipv6 in [("127.0.0.1", False), ("[::1]", True)]:
+        with Ensemble(kinds, hosts=(host,), extra=["quorumListenOnAllIPs=true"]) as ensemble, socket.socket(socket.AF_INET6) as probe:
+            ensemble.environment = {"SERVER_JVMFLAGS": "-Djava.net.preferIPv4Stack=true"}
+            ensemble.start()
+            port = ensemble.client(ensemble.leader())
+            assert (probe.connect_ex(("::1", port)) == 0) == accepts_ipv6, host
+
+
 class OnTwoPaths(Ensemble):
     """Each member is on a host of its own, which has an address on either of two networks. Clients come by the first."""
 
@@ -184,6 +199,7 @@ test = scenarios([
     ("ox-own-name-is-unknown", own_name_is_unknown, OX3, pytest.mark.root),
     ("ox-all-addresses-of-ipv6", all_addresses_of_ipv6, OX3),
     ("mixed-all-addresses-of-ipv6", all_addresses_of_ipv6, OX_LEADS),
+    ("ox-only-ipv4", only_ipv4, OX3, pytest.mark.oxkeeper),
     ("ox-one-path-is-dead", one_path_is_dead, OX3, *ON_HOSTS),
     ("ox-leads-one-path-is-dead", one_path_is_dead, OX_LEADS, *ON_HOSTS, MORE_JAVA),
     ("java-leads-one-path-is-dead", one_path_is_dead, JAVA_LEADS, *ON_HOSTS, MORE_JAVA),

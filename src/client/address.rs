@@ -1,14 +1,16 @@
 //! Parses and resolves ZooKeeper connect strings of the form `host:port,host:port`.
 
+use crate::config::address_families::look_up;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 
 /// The port that is used if an address has none.
 pub const DEFAULT_PORT: u16 = 2181;
 
 /// Resolves a connect string, such as `zk1:2181,zk2`, to all addresses of its hosts, in order.
 ///
-/// Name resolution blocks the calling thread. A chroot suffix is not supported.
+/// As in Java, the IPv4 addresses of a host come first by default. Name resolution blocks the calling thread.
+/// A chroot suffix is not supported.
 ///
 /// # Errors
 ///
@@ -18,7 +20,7 @@ pub fn addresses(connect: &str) -> io::Result<Vec<SocketAddr>> {
     for server in connect.split(',').map(str::trim).filter(|server| !server.is_empty()) {
         let (host, port) = split(server)?;
         let before = found.len();
-        let resolved = (host, port).to_socket_addrs();
+        let resolved = look_up((host, port));
         found.extend(resolved.map_err(|error| io::Error::new(error.kind(), format!("{server}: {error}")))?);
         if found.len() == before {
             return Err(io::Error::new(

@@ -54,9 +54,8 @@ enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// Connects and performs the TLS handshake, if any, and the session handshake.
-pub async fn open(address: SocketAddr, options: &Options) -> Result<Opened, Error> {
-    let mut socket = TcpStream::connect(address).await?;
+/// Performs the TLS handshake, if any, and the session handshake.
+pub async fn open(mut socket: TcpStream, address: SocketAddr, options: &Options) -> Result<Opened, Error> {
     socket.set_nodelay(true)?;
     let (stream, (session, read_only)) = match &options.tls {
         None => {

@@ -1,6 +1,7 @@
 //! The SASL login of a client, configured as for Java's (`ZooKeeperSaslClient`): by the section `Client` of the JAAS
 //! file and by system properties. Produces and checks tokens; the caller sends them. Must not depend on the connection.
 
+use crate::config::address_families::look_up;
 use crate::config::{Config, LoginModule, SystemProperties};
 use crate::security::auth::digest_md5::{self, CLIENTS};
 use crate::security::digest_nonce::nonce;
@@ -10,7 +11,7 @@ use crate::security::kerberos::{Kdcs, Keytab, Krb5Conf, Krb5Source, TicketCache,
 use std::collections::HashMap;
 use std::fmt;
 use std::io::{self, Write};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// A login that the KDC or the server has rejected. Trying again does not help.
@@ -212,7 +213,7 @@ impl Kerberos {
 }
 
 fn resolve(host: &str, port: u16) -> Vec<SocketAddr> {
-    (host, port).to_socket_addrs().into_iter().flatten().collect()
+    look_up((host, port)).unwrap_or_default()
 }
 
 /// Returns the reverse DNS name of `address`, if a forward lookup confirms it (`InetAddress.getCanonicalHostName`).

@@ -19,6 +19,7 @@ pub use handshake::{Session, connect_request, session_of};
 pub(crate) use login::Login;
 pub use requests::{CreateMode, Op, OpResult, WatchMode, Watches, multi_results};
 
+use crate::os::dial::connect_to_any;
 use crate::security::tls::Dialler;
 use crate::wire::jute::{Decode, DecodeError, Encode, Reader};
 use crate::wire::proto::records::SaslToken;
@@ -28,6 +29,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 
 /// The capacity of the request queue. When the queue is full, `send` waits.
@@ -163,6 +165,10 @@ impl Pending {
     }
 }
 
+fn error_at(address: SocketAddr, error: &io::Error) -> Error {
+    Error::Io(io::Error::new(error.kind(), format!("{address}: {error}")))
+}
+
 impl Client {
     /// Tries the addresses in order, and creates or resumes a session on the first server that accepts it. Returns the
     /// client and its watch events. Must be called within a Tokio runtime.
@@ -174,30 +180,65 @@ impl Client {
     pub async fn connect(addresses: &[SocketAddr], options: &Options) -> Result<(Client, Events), Error> {
         let mut last = Error::Io(io::Error::new(io::ErrorKind::InvalidInput, "no server address was given"));
         for &address in addresses {
-            let attempt = driver::open(address, options);
-            match tokio::time::timeout(options.connect_timeout, attempt).await {
-                Ok(Ok(opened)) => return Ok(Self::start(opened, options)),
-                Ok(Err(Error::SessionRefused)) => return Err(Error::SessionRefused),
-                Ok(Err(Error::Io(error))) => {
-                    last = Error::Io(io::Error::new(error.kind(), format!("{address}: {error}")));
-                }
-                Ok(Err(error)) => last = error,
-                Err(_) => {
-                    let text = format!("{address}: could not establish a session within {:?}", options.connect_timeout);
-                    last = Error::Io(io::Error::new(io::ErrorKind::TimedOut, text));
-                }
+            match Self::open(TcpStream::connect(address), address, options).await {
+                Err(error) if !matches!(error, Error::SessionRefused) => last = error,
+                outcome => return outcome,
             }
         }
         Err(last)
     }
 
-    /// As [`Client::connect`], and then logs in with SASL if there is a login.
+    /// As [`Client::connect`], but dials the addresses side by side, so that a dead one causes no delay.
+    async fn connect_to_any(addresses: &[SocketAddr], options: &Options) -> Result<(Client, Events), Error> {
+        if addresses.len() < 2 {
+            return Self::connect(addresses, options).await;
+        }
+
+        let mut untried = addresses.to_vec();
+        let mut failure = None;
+        loop {
+            let (candidates, timeout) = (untried.clone(), options.connect_timeout);
+            let socket = match crate::os::threads::run("dial", move || connect_to_any(&candidates, timeout)).await? {
+                Ok(socket) => socket,
+                // A failed handshake says more than the addresses that accept no connection.
+                Err(error) => return Err(failure.unwrap_or_else(|| error_at(addresses[0], &error))),
+            };
+            socket.set_nonblocking(true)?;
+
+            let peer = socket.peer_addr().ok();
+            let address = untried.remove(untried.iter().position(|one| Some(*one) == peer).unwrap_or(0));
+            match Self::open(std::future::ready(TcpStream::from_std(socket)), address, options).await {
+                Err(error) if !matches!(error, Error::SessionRefused) => failure = Some(error),
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// One attempt to get a session from `address`.
+    async fn open(
+        socket: impl Future<Output = io::Result<TcpStream>>,
+        address: SocketAddr,
+        options: &Options,
+    ) -> Result<(Client, Events), Error> {
+        let attempt = async { driver::open(socket.await?, address, options).await };
+        match tokio::time::timeout(options.connect_timeout, attempt).await {
+            Ok(Ok(opened)) => Ok(Self::start(opened, options)),
+            Ok(Err(Error::Io(error))) => Err(error_at(address, &error)),
+            Ok(Err(error)) => Err(error),
+            Err(_) => {
+                let text = format!("could not establish a session within {:?}", options.connect_timeout);
+                Err(error_at(address, &io::Error::new(io::ErrorKind::TimedOut, text)))
+            }
+        }
+    }
+
+    /// As [`Client::connect_to_any`], and then logs in with SASL if there is a login.
     pub(crate) async fn connect_as(
         addresses: &[SocketAddr],
         options: &Options,
         login: Option<Login>,
     ) -> Result<(Client, Events), Error> {
-        let (client, events) = Self::connect(addresses, options).await?;
+        let (client, events) = Self::connect_to_any(addresses, options).await?;
         let Some(login) = login else { return Ok((client, events)) };
         match client.log_in(login.clone(), options.connect_timeout).await {
             Ok(()) => Ok((Client { login: Some(login), ..client }, events)),

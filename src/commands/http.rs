@@ -8,6 +8,7 @@ use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 
 use crate::commands::connect;
 use crate::os::admin_socket;
+use crate::os::dial;
 use crate::os::http_client::{self, NotHttp, Timeout};
 use crate::security::tls::Dialler;
 use crate::survey::Report;
@@ -119,7 +120,7 @@ impl AdminUrl {
             return admin_socket::send(pid, message, Timeout::Idle(request.timeout), RESPONSE_BYTES_MAX);
         }
 
-        let socket = http_client::connect(&self.server, || Ok(CONNECT_TIMEOUT))?;
+        let socket = dial::connect(&self.server, CONNECT_TIMEOUT)?;
         // On its own machine, the server rejects most host names, to prevent DNS rebinding.
         let peer = socket.peer_addr()?;
         let host = if peer.ip().is_loopback() { peer.to_string() } else { self.server.clone() };

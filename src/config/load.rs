@@ -262,11 +262,6 @@ impl Config {
             if name.starts_with("com.sun.management.jmxremote") {
                 self.note(Loudness::Warn, &shown_name, None, format!("has no effect{NO_JMX}"));
             }
-            if name == "java.net.preferIPv4Stack" && value.eq_ignore_ascii_case("true") {
-                let text = "has no effect: ports without a configured address also listen on IPv6; set clientPortAddress and \
-                            admin.serverAddress to restrict them";
-                self.note(Loudness::Warn, &shown_name, None, text);
-            }
             if Entry::find(name).is_some_and(|entry| entry.key.source == Source::Property) {
                 let text = format!("has no effect; the property is called zookeeper.{name}");
                 self.note(Loudness::Warn, &shown_name, None, text);

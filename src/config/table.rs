@@ -61,6 +61,12 @@ super::tls_table::with_tls_keys! { [
     server_cnxn_factory: String = Key::prop("serverCnxnFactory", Choice(CNXN_FACTORIES), CNXN_FACTORIES[0], JvmOnly),
         "Connection factory class. Both of Apache ZooKeeper's factories select the same listener in Oxkeeper.";
 }
+methods {
+    prefer_ipv4_stack: bool = Key::system("java.net.preferIPv4Stack", Truth, "false", Now),
+        "Use only the IPv4 addresses of a host name that has some, and let wildcard addresses listen on IPv4 only.";
+    prefer_ipv6_addresses: String = Key::system("java.net.preferIPv6Addresses", Text, "false", Now),
+        "Which addresses of a host name come first: false for IPv4, true for IPv6, or system for the resolver's order.";
+}
 "Time and sessions" {
     tick_time_ms: Millis = Key::cfg("tickTime", Int, "3000", Now).unit(Milliseconds).bound(AtLeast(1)),
         "Length of a tick, the unit of session expiry, initLimit and syncLimit.";

@@ -266,11 +266,6 @@ fn mistakes_in_names_are_pointed_out() {
     warns(&config, "-DsnapCount", "called zookeeper.snapCount");
     warns(&config, "-Dzookeeper.bar", "not known");
     assert_eq!(config.more.notes.len(), 3);
-    warns(
-        &with_system("", &[("java.net.preferIPv4Stack", "true")]),
-        "-Djava.net.preferIPv4Stack",
-        "also listen on IPv6",
-    );
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Parsers for configuration values, with one `Reading` variant for each of Java's ways to parse a number, boolean or
 //! list. `table.rs` selects the variant for each key, and `Field` converts the result to a Rust type.
 
+use super::address_families::look_up;
 use super::error::ExitCode;
 use std::fmt;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 /// How a value is parsed, and how an invalid one is handled. Each key follows Apache ZooKeeper's behaviour.
@@ -209,25 +210,23 @@ fn choice(text: &str, choices: &[&'static str]) -> Result<String, String> {
     }
 }
 
-/// Looks a host up; IPv4 is preferred, as in Java. An empty host is the loopback address.
+/// The address on which a port with this host listens. An empty host is the loopback address.
 pub fn resolve(host: &str) -> Result<IpAddr, String> {
     let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
-    if bare.is_empty() {
-        return Ok(IpAddr::from([127, 0, 0, 1]));
-    }
     if let Some(address) = address_literal(bare) {
         return Ok(address);
     }
     if bare.contains(':') {
         return Err(format!("{} is not an address", shown(host)));
     }
-    let found: Vec<IpAddr> = (bare, 0)
-        .to_socket_addrs()
-        .map_err(|error| format!("host {} cannot be resolved ({error})", shown(host)))?
-        .map(|address| address.ip())
-        .collect();
-    let first = found.iter().find(|address| address.is_ipv4()).or_else(|| found.first());
-    first.copied().ok_or_else(|| format!("host {} has no address", shown(host)))
+
+    let loopback: [SocketAddr; 2] = [(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()];
+    let found = if bare.is_empty() { look_up(&loopback[..]) } else { look_up((bare, 0)) };
+    let found = found.map_err(|error| format!("host {} cannot be resolved ({error})", shown(host)))?;
+
+    // A name can have an IPv6 address although this host has turned IPv6 off.
+    let usable = found.iter().find(|address| address.is_ipv4() || UdpSocket::bind(address).is_ok());
+    usable.or(found.first()).map(SocketAddr::ip).ok_or_else(|| format!("host {} has no address", shown(host)))
 }
 
 /// An address in a form that `InetAddress.getByName` takes without a lookup. An IPv6 address loses its zone. An IPv4

@@ -7,7 +7,7 @@ use hyper::client::conn::http1;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -46,15 +46,6 @@ impl Timeout {
 #[derive(Debug, thiserror::Error)]
 #[error("the response is not HTTP")]
 pub(crate) struct NotHttp;
-
-/// Connects to the first address that accepts. `timeout` gives the time for each attempt.
-pub(crate) fn connect(server: impl ToSocketAddrs, timeout: impl Fn() -> io::Result<Duration>) -> io::Result<TcpStream> {
-    let mut socket = Err(io::Error::other("the host name has no address"));
-    for address in server.to_socket_addrs()? {
-        socket = socket.or_else(|_| TcpStream::connect_timeout(&address, timeout()?));
-    }
-    socket
-}
 
 /// The `handshake` of plain HTTP.
 pub(crate) async fn plain(socket: tokio::net::TcpStream) -> io::Result<tokio::net::TcpStream> {
@@ -134,7 +125,7 @@ mod tests {
     /// Fetches at most 1000 bytes from a server that sends `first`, runs `then` and closes the connection.
     fn get(first: &str, then: fn(&TcpStream), timeout: Timeout) -> Result<Vec<u8>, String> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let client = connect(listener.local_addr().unwrap(), || GENEROUS.remaining()).unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let mut socket = listener.accept().unwrap().0;

@@ -1,9 +1,10 @@
-//! Operating system services: clocks, memory, signals, systemd, name resolution and an HTTP client.
+//! Operating system services: clocks, memory, signals, systemd, name resolution, dialling and an HTTP client.
 //!
 //! Must not depend on any layer but `wire` and `config`. The deterministic modules must not use this layer.
 
 pub(crate) mod admin_socket;
 pub mod clock;
+pub(crate) mod dial;
 pub(crate) mod http_client;
 pub(crate) mod log_limit;
 pub mod memory;

@@ -5,9 +5,9 @@
 
 use super::locked;
 use super::log_limit::LogLimit;
-use crate::config::address_literal;
+use crate::config::{address_families, address_literal};
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -16,11 +16,11 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout during a failover, and after a failed lookup.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 /// [`refresh`] starts no lookup within this time after the previous one.
-const REFRESH_PAUSE: Duration = Duration::from_millis(1_500);
+const REFRESH_PAUSE: Duration = Duration::from_secs(2);
 /// The maximum number of cached names.
 const NAMES_MAX: usize = 1024;
 
-/// The addresses of a host, IPv4 before IPv6.
+/// The addresses of a host, the preferred one first.
 pub(crate) fn look_up(host: &str, port: u16) -> Vec<SocketAddr> {
     look_up_within(host, port, LOOKUP_TIMEOUT)
 }
@@ -56,6 +56,8 @@ struct Entry {
     /// When the last lookup began.
     asked: Option<Instant>,
     is_pending: bool,
+    /// A thread waits to start a lookup for [`refresh`].
+    is_refresh_scheduled: bool,
     has_failed: bool,
 }
 
@@ -82,26 +84,21 @@ static NAMES: LazyLock<Mutex<HashMap<String, Entry>>> = LazyLock::new(Mutex::def
 static ANSWERED: Condvar = Condvar::new();
 static WARNINGS: LazyLock<LogLimit<String>> = LazyLock::new(LogLimit::default);
 
-/// Sorts IPv4 before IPv6, as Java does, so that `localhost` means the same address to both servers.
 fn system_lookup(host: &str) -> Vec<SocketAddr> {
-    let mut found: Vec<SocketAddr> = (host, 0).to_socket_addrs().into_iter().flatten().collect();
-    found.sort_by_key(SocketAddr::is_ipv6);
-    found.dedup();
-    found
+    address_families::look_up((host, 0)).unwrap_or_default()
 }
 
-/// Starts a lookup, unless one is running or began less than `pause` ago.
-fn begin<'a>(
-    names: &'a mut HashMap<String, Entry>,
-    host: &str,
-    pause: Duration,
-    ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'static,
-) -> &'a Entry {
+fn entry_of<'a>(names: &'a mut HashMap<String, Entry>, host: &str) -> &'a mut Entry {
     if names.len() >= NAMES_MAX && !names.contains_key(host) {
-        names.retain(|_, entry| entry.is_pending);
+        names.retain(|_, entry| entry.is_pending || entry.is_refresh_scheduled);
     }
-    let (entry, name) = (names.entry(host.to_owned()).or_default(), host.to_owned());
-    if !entry.is_pending && entry.asked.is_none_or(|asked| asked.elapsed() >= pause) {
+    names.entry(host.to_owned()).or_default()
+}
+
+/// Starts a lookup, unless one is running.
+fn begin(entry: &mut Entry, host: &str, ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'static) {
+    if !entry.is_pending {
+        let name = host.to_owned();
         let lookup = move || {
             let found = ask(&name);
             locked(&NAMES).entry(name).or_default().record(found);
@@ -110,7 +107,6 @@ fn begin<'a>(
         let thread = std::thread::Builder::new().name("look-up".into()).spawn(lookup);
         (entry.asked, entry.is_pending) = (Some(Instant::now()), thread.is_ok());
     }
-    entry
 }
 
 /// The addresses of a name. Only the first lookup of a name is waited for longer than `timeout`.
@@ -124,7 +120,8 @@ fn resolve_with(
     ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'static,
 ) -> Vec<SocketAddr> {
     let mut names = locked(&NAMES);
-    let entry = begin(&mut names, host, Duration::ZERO, ask);
+    let entry = entry_of(&mut names, host);
+    begin(entry, host, ask);
     let asked = entry.asked;
     let elapsed = || asked.map_or(Duration::ZERO, |asked| asked.elapsed());
     let timeout = match (entry.answer.is_empty(), entry.has_failed) {
@@ -154,9 +151,30 @@ pub(crate) fn previous(host: &str) -> Vec<SocketAddr> {
     locked(&NAMES).get(host).map(|entry| entry.previous.clone()).unwrap_or_default()
 }
 
-/// Returns the last answer at once, and looks the name up again in the background.
+/// Returns the last answer at once, and looks the name up again in the background. That lookup always begins after this
+/// call, because the caller may know of a change that an earlier lookup has missed.
 pub(crate) fn refresh(host: &str) -> Vec<SocketAddr> {
-    begin(&mut locked(&NAMES), host, REFRESH_PAUSE, system_lookup).answer.clone()
+    refresh_with(host, system_lookup)
+}
+
+fn refresh_with(host: &str, ask: impl FnOnce(&str) -> Vec<SocketAddr> + Send + 'static) -> Vec<SocketAddr> {
+    let mut names = locked(&NAMES);
+    let entry = entry_of(&mut names, host);
+    if !entry.is_refresh_scheduled {
+        let pause = entry.asked.map_or(Duration::ZERO, |asked| REFRESH_PAUSE.saturating_sub(asked.elapsed()));
+        let name = host.to_owned();
+        let later = move || {
+            std::thread::sleep(pause);
+            let idle = ANSWERED.wait_while(locked(&NAMES), |names| entry_of(names, &name).is_pending);
+            let mut names = idle.unwrap_or_else(PoisonError::into_inner);
+
+            let entry = entry_of(&mut names, &name);
+            entry.is_refresh_scheduled = false;
+            begin(entry, &name, ask);
+        };
+        entry.is_refresh_scheduled = super::threads::spawn("look-up", later).is_ok();
+    }
+    entry.answer.clone()
 }
 
 /// Makes the peer of a dialled socket the fallback of the names that resolve to it. A connection to this host proves
@@ -237,7 +255,25 @@ mod tests {
             let (_release, hangs) = std::sync::mpsc::channel();
             assert_eq!(resolve_with(name, SHORT_TIMEOUT, move |_| hangs.recv().unwrap_or_default()), known);
             assert_eq!(resolve_with(name, LOOKUP_TIMEOUT, |_| vec![at(22)]), known);
-            assert_eq!(refresh(name), known);
+            assert_eq!(refresh_with(name, |_| Vec::new()), known);
+        }
+    }
+
+    #[test]
+    fn a_refresh_soon_after_a_lookup_or_during_one_is_made_later() {
+        let (paused, busy) = ("paused.invalid", "busy.invalid");
+        assert_eq!([answer(paused, &[31]), answer(busy, &[31])], [[at(31)]; 2]);
+        let (release, hangs) = std::sync::mpsc::channel();
+        resolve_with(busy, Duration::ZERO, move |_| hangs.recv().unwrap());
+
+        for name in [paused, busy] {
+            assert_eq!(refresh_with(name, |_| vec![at(32)]), [at(31)]);
+        }
+        for name in [paused, busy] {
+            let is_old = |names: &mut HashMap<String, Entry>| names[name].answer != [at(32)];
+            let timed_out = ANSWERED.wait_timeout_while(locked(&NAMES), 30 * REFRESH_PAUSE, is_old).unwrap().1;
+            assert!(!timed_out.timed_out(), "{name}");
+            let _ = release.send(vec![at(31)]);
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -12,6 +11,7 @@ use super::observer::ObserverProgress;
 use super::probe::{Prober, timed_out, unreachable};
 use super::report::{Report, Role};
 use super::status::{Observation, Status};
+use crate::config::address_families::look_up;
 use crate::config::{Config, Ensemble, Member, SystemProperties};
 use crate::disk::process_scan;
 
@@ -279,7 +279,7 @@ fn consult_peers(
 
 /// Whether the address that the operator has given is the member's own, or its port on the loopback interface.
 fn is_same_server(given: &str, own: &str) -> bool {
-    let resolve = |address: &str| address.to_socket_addrs().into_iter().flatten();
+    let resolve = |address: &str| look_up(address).into_iter().flatten();
     given == own
         || given.rsplit(':').next() == own.rsplit(':').next()
             && resolve(given).any(|at| at.ip().is_loopback() || resolve(own).any(|other| other == at))

@@ -1,13 +1,15 @@
 //! Requests the [`Report`] of one server on its client port, within a deadline.
 
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use super::findings::FINDINGS_FIELD;
 use super::four_letter::{self, Response};
 use super::report::{BRIEF_FIELD, REPORT_REQUEST, Report, Role, TRIAL_REQUEST};
 use super::status::Status;
+use crate::config::address_families::look_up;
+use crate::os::dial::connect_to_any;
 use crate::security::tls::Dialler;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -77,19 +79,13 @@ impl Prober {
     }
 
     fn ask(&self, server: &str, request: &[u8], deadline: Instant) -> io::Result<String> {
-        let mut failure = io::Error::other("the host name resolves to no address");
-        let addresses: Vec<_> = server.to_socket_addrs()?.collect();
-        for (tried, address) in addresses.iter().enumerate() {
-            // An address that drops packets must leave time for the next.
-            let share = time_left(deadline).map_err(|_| unreachable())? / (addresses.len() - tried) as u32;
-            match TcpStream::connect_timeout(address, share) {
-                Ok(socket) => return self.exchange(server, socket, request, deadline),
-                // A firewall may drop the packets of a member that is running.
-                Err(error) if error.kind() == io::ErrorKind::TimedOut => failure = unreachable(),
-                Err(error) => failure = error,
-            }
+        let addresses = look_up(server)?;
+        match time_left(deadline).and_then(|timeout| connect_to_any(&addresses, timeout)) {
+            Ok(socket) => self.exchange(server, socket, request, deadline),
+            // A firewall may drop the packets of a member that is running.
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(unreachable()),
+            Err(error) => Err(error),
         }
-        Err(failure)
     }
 
     fn exchange(&self, server: &str, socket: TcpStream, request: &[u8], deadline: Instant) -> io::Result<String> {

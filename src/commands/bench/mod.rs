@@ -26,8 +26,11 @@ pub use report::Report;
 
 use crate::client::{Error, Login, Options, addresses, split};
 use crate::config::SystemProperties;
+use crate::os::dial::connect_to_any;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// The JSON report has a field for each thread name, so this name is part of the interface.
 const THREAD_NAME: &str = "oxkeeper";
@@ -76,8 +79,21 @@ pub fn measure(workload: Workload, args: &Args) -> Result<Report, Error> {
         let (host, _) = split(args.server.trim())?;
         login = login.map(|login| login.to(host));
     }
-    let target = run::Target { addresses: addresses(&args.server)?, options, login };
-    run::run(workload, args, &target)
+
+    let mut found = addresses(&args.server)?;
+    for server in args.server.split(',').filter(|server| !server.trim().is_empty()) {
+        let unused = other_family(&addresses(server)?, options.connect_timeout);
+        found.retain(|address| !unused.contains(address));
+    }
+    run::run(workload, args, &run::Target { addresses: found, options, login })
+}
+
+/// The load goes to all addresses in turn, but a name with both families needs only the one that accepts a connection.
+fn other_family(found: &[SocketAddr], timeout: Duration) -> Vec<SocketAddr> {
+    let has_both = found.iter().any(SocketAddr::is_ipv4) && found.iter().any(SocketAddr::is_ipv6);
+    let reachable = has_both.then(|| connect_to_any(found, timeout).ok()?.peer_addr().ok()).flatten();
+    let is_other = |address: &SocketAddr| reachable.is_some_and(|it| it.is_ipv4() != address.is_ipv4());
+    found.iter().copied().filter(is_other).collect()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use super::console::Format;
 use super::path::check;
 use super::session::Settings;
 use crate::client::Login;
+use crate::config::address_families::AddressFamilies;
 use crate::config::{Properties, SystemProperties, text};
 use crate::security::tls::Dialler;
 use std::path::Path;
@@ -164,6 +165,8 @@ impl Configuration {
             let (key, value) = property.split_once('=').unwrap_or((property, ""));
             system.set(key, value, "the command line");
         }
+        AddressFamilies::adopt_from(&system);
+
         if let Some(file) = &arguments.configuration {
             Self::read_file(file.as_ref(), &mut system)
                 .map_err(|why| format!("Error while processing {file}: {why}"))?;

@@ -2,10 +2,11 @@
 //! zkServer.sh and health checks use it, so they do not need netcat.
 
 use crate::config::SystemProperties;
+use crate::os::dial;
 use crate::security::tls::Dialler;
 use crate::survey::four_letter;
 use std::io::Write;
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::time::Duration;
 
 /// Printed for invalid arguments.
@@ -49,21 +50,18 @@ pub fn properties(variable: impl Fn(&str) -> Option<String>) -> SystemProperties
     SystemProperties::collect([], "CLIENT_JVMFLAGS", variable).0
 }
 
-/// Sends a four-letter word to each address of `host` until one responds. An IPv6 address may be in brackets.
+/// Sends a four-letter word to `host`. An IPv6 address may be in brackets.
 pub fn ask(host: &str, port: u16, word: &str, tls: Option<&Dialler>) -> std::io::Result<Vec<u8>> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let tls = tls.map(|tls| tls.to(host));
-    let mut last = std::io::Error::other("the host name resolves to no address");
-    for address in (host, port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, TIMEOUT).and_then(|stream| exchange(stream, word, tls.as_ref())) {
-            Ok(response) => return Ok(response),
-            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
-                last = std::io::Error::new(error.kind(), format!("no response within {} s", TIMEOUT.as_secs()));
-            }
-            Err(error) => last = error,
+    let stream = dial::connect((host, port), TIMEOUT)?;
+
+    exchange(stream, word, tls.as_ref()).map_err(|error| match error.kind() {
+        kind @ std::io::ErrorKind::WouldBlock => {
+            std::io::Error::new(kind, format!("no response within {} s", TIMEOUT.as_secs()))
         }
-    }
-    Err(last)
+        _ => error,
+    })
 }
 
 fn exchange(stream: TcpStream, word: &str, tls: Option<&Dialler>) -> std::io::Result<Vec<u8>> {

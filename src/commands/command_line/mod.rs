@@ -20,6 +20,7 @@ use serde_json::json;
 use super::connect::ConnectArgs;
 use super::tools::{self, Failure, Output};
 use super::{bench, cli, dev, ensemble, top};
+use crate::config::address_families::AddressFamilies;
 use crate::config::{self, SystemProperties};
 use crate::telemetry::admin::version;
 
@@ -215,8 +216,11 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
     let (tree, rest) = (tree(), arguments.get(1..).unwrap_or_default());
     if starts_server(&tree, rest) {
         let (system, rest) = SystemProperties::collect(rest.iter().cloned(), "SERVER_JVMFLAGS", environment);
+        AddressFamilies::adopt_from(&system);
         return serve(configuration_arguments(&rest), &system);
     }
+
+    AddressFamilies::adopt_from(&cli::four_letter::properties(environment));
     if rest[0] == "cli" {
         return ExitCode::from(cli::run(rest[1..].iter().cloned(), environment));
     }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::census::{AdminArgs, Census};
 use super::{Failure, Outcome, Waiter, refused};
 use crate::commands::connect;
-use crate::os::http_client;
+use crate::os::dial;
 use crate::survey::{MemberStatus, Session};
 
 /// What a member that cannot be asked may do for the session. The worst comes last.
@@ -89,9 +89,9 @@ fn has_stopped(census: &Census<'_>, member: &MemberStatus) -> bool {
     let line = census.status.ensemble.members.get(&member.id).into_iter().flat_map(|line| &line.addresses);
     let election = line.map(|address| connect::address(address.host.as_str(), address.election_port));
 
-    let timeout = || Ok(census.target.prober.timeout);
+    let timeout = census.target.prober.timeout;
     let mut errors =
-        member.address.iter().cloned().chain(election).map(|address| http_client::connect(address, timeout).err());
+        member.address.iter().cloned().chain(election).map(|address| dial::connect(address, timeout).err());
     errors.next().flatten().is_some_and(|error| error.kind() == ErrorKind::ConnectionRefused)
         && errors.all(|error| error.is_some())
 }

@@ -20,6 +20,7 @@ use super::user::User;
 use crate::commands::tools::installation::{
     default_config, is_read_only_for_unit, is_service, is_unit_config, parse_path,
 };
+use crate::config::address_families::AddressFamilies;
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
 use crate::os::platform;
@@ -90,6 +91,7 @@ pub(super) fn examine(file: &Path, properties: &[String], loads_data: bool) -> V
 fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     let file = &args.file;
     let system = own_properties(file, &args.properties);
+    AddressFamilies::adopt_from(&system);
     let config = match Config::load(file, &system) {
         Ok(config) => config,
         Err(error) => return (vec![Finding::new(Level::Risk, error.to_string())], None),

@@ -1,5 +1,6 @@
 //! Fetches CRLs and OCSP responses, bounded in time and size, and caches the results. Must not depend on their formats.
 
+use crate::os::dial;
 use crate::os::http_client::{self, Timeout};
 use hyper::header::{CONTENT_TYPE, HOST, LOCATION};
 use hyper::{Request, Response, Uri};
@@ -61,8 +62,7 @@ fn exchange(
     let body = ocsp_request.unwrap_or_default().to_vec();
     let request = request.header(HOST, authority(uri)).body(body).map_err(io::Error::other)?;
     let server = (uri.host().unwrap_or_default().trim_matches(['[', ']']), uri.port_u16().unwrap_or(80));
-    // An address that does not respond must leave time for the next one.
-    let socket = http_client::connect(server, || Ok(timeout.remaining()? / 2))?;
+    let socket = dial::connect(server, timeout.remaining()?)?;
     http_client::send(socket, http_client::plain, request, timeout, bytes_max)
 }
 

@@ -1,4 +1,4 @@
-//! Code that all ports share: binding, dialling, connection limits, and following changes of this server's addresses.
+//! Code that all ports share: binding, connection limits, and following changes of this server's addresses.
 //! Must not depend on a protocol.
 
 pub(super) mod addresses;

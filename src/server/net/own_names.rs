@@ -2,6 +2,7 @@
 //! to the previous address until the DNS caches expire.
 
 use super::addresses::socket_at;
+use crate::config::address_families::AddressFamilies;
 use crate::config::{Config, Properties};
 use crate::os::log_limit::LogLimit;
 use crate::os::resolver::look_up;
@@ -26,8 +27,31 @@ pub(in crate::server) fn is_foreign(error: &io::Error) -> bool {
 /// Returns `config` once the names of its client, admin and metrics ports resolve to this host. After
 /// [`STALE_NAME_TIMEOUT`] it returns anyway, and binding the port reports the error.
 pub(in crate::server) fn resolve(config: &Config) -> Config {
+    adopt_address_families(config);
+
     let first = |host: &str| look_up(host, 0).first().map(SocketAddr::ip);
     resolve_with(config, Instant::now() + STALE_NAME_TIMEOUT, first)
+}
+
+/// With `java.net.preferIPv4Stack`, the wildcard ports of members that have only IPv6 addresses could not be reached.
+fn adopt_address_families(config: &Config) {
+    let Some(mut families) = AddressFamilies::of(config) else { return };
+
+    if families == AddressFamilies::Ipv4Only
+        && let Some(host) = ipv6_only_host(config)
+    {
+        tracing::warn!(host, "java.net.preferIPv4Stack is ignored, because a server line has only IPv6 addresses");
+        families = AddressFamilies::Ipv4First;
+    }
+    families.adopt();
+}
+
+/// Looks up only one host, because the resolver may be slow: this server's own, unless that is a wildcard.
+fn ipv6_only_host(config: &Config) -> Option<&str> {
+    let lines = config.own_line().into_iter().chain(config.more.ensemble.members.values());
+    let host = lines.flat_map(|line| &line.addresses).map(|at| &at.host).find(|host| !host.is_any())?.as_str();
+    let found = look_up(host, 0);
+    (!found.is_empty() && found.iter().all(SocketAddr::is_ipv6)).then_some(host)
 }
 
 fn resolve_with(config: &Config, deadline: Instant, look_up: impl Fn(&str) -> Option<IpAddr>) -> Config {

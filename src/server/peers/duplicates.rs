@@ -10,12 +10,17 @@ use crate::server::locked;
 use crate::server::threads::sleep;
 use crate::survey::Duplicate;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::io::{self, Read};
+use std::net::{IpAddr, TcpStream};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// How often a waiting claimant looks at the holder.
 const POLL: Duration = Duration::from_millis(5);
+/// A longer time between two looks means that this server was paused, and has yet to read what the holder did meanwhile.
+const POLL_GAP_MAX: Duration = Duration::from_millis(250);
+/// A peer that has sent this many bytes on a refused connection counts as still sending.
+const UNREAD_MAX: u64 = 1 << 20;
 /// How long a refusal is reported. The refused process tries again every few seconds.
 const REPORTED_FOR: Duration = Duration::from_secs(15);
 
@@ -34,6 +39,16 @@ pub(super) struct Duplicates {
     warnings: LogLimit<ServerId>,
 }
 
+/// Whether the peer still has its end of a refused connection open. A member may abandon a connection and dial again, and
+/// the earlier one may be handled last, so a closed one proves no second process. Discards what the peer has sent.
+pub(super) fn is_open(socket: &TcpStream) -> bool {
+    let unread = socket.set_nonblocking(true).and_then(|()| io::copy(&mut socket.take(UNREAD_MAX), &mut io::sink()));
+    match unread {
+        Ok(bytes) => bytes == UNREAD_MAX,
+        Err(error) => error.kind() == io::ErrorKind::WouldBlock,
+    }
+}
+
 impl Peers {
     /// Waits until it is known whether a connection from `claimant` may take the place of the one that `holder` returns.
     /// Observers may share an id, as in Apache ZooKeeper.
@@ -47,17 +62,21 @@ impl Peers {
             return Ok(());
         }
 
-        let arrived = Instant::now();
         let tick_ms = i64::from(self.config.tick_time_ms);
         let silence_max_ms = silence_max_ms(tick_ms, tick_ms * i64::from(self.config.sync_limit_ticks));
         let names = self.address_book.election_ports(id);
         let listed = Vec::from_iter(names.iter().flat_map(|(host, port)| look_up_quickly(host, *port)));
         let is_listed = |address: IpAddr| listed.iter().any(|at| at.ip().to_canonical() == address.to_canonical());
 
+        let mut waited = Duration::ZERO;
+        let mut looked = Instant::now();
         while let Some(Holder { address, heard }) = holder() {
+            waited += looked.elapsed().min(POLL_GAP_MAX);
+            looked = Instant::now();
+
             let contest = Contest {
                 holder_silence_ms: heard.elapsed().as_millis() as i64,
-                waited_ms: arrived.elapsed().as_millis() as i64,
+                waited_ms: waited.as_millis() as i64,
                 is_holder_listed: is_listed(address),
                 is_claimant_listed: is_listed(claimant),
             };

@@ -239,13 +239,15 @@ impl Shared {
         }
     }
 
-    /// Returns false if another process is connected with this id. A link from the same address is no obstacle, because
+    /// Returns false if another link with this id is in use. A link from the same address is no obstacle, because
     /// the requests on a member's previous link can arrive long after it has closed that link.
     fn take_id(&self, id: ServerId, link: &Link) -> bool {
         let from = link.peer.ip();
         let holder = || locked(&self.holders).get(&id)?.holder().filter(|holder| holder.address != from);
         if let Err(duplicate) = self.peers.claim_id(id, from, holder) {
-            self.peers.report_duplicate(duplicate);
+            if link.is_open_at_peer() {
+                self.peers.report_duplicate(duplicate);
+            }
             return false;
         }
 

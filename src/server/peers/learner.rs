@@ -7,18 +7,15 @@ use super::packet_reader::{PacketReader, ends_batch};
 use super::{Peers, millis};
 use crate::consensus::zab::{LinkId, ServerId};
 use crate::member::{Disconnect, Port};
+use crate::os::dial::connect_to_any;
 use crate::os::resolver;
 use crate::os::resolver::look_up_quickly;
-use crate::server::net::addresses::connect_to_any;
-use crate::server::threads::sleep;
 use crate::server::{ServerError, thread};
 use std::io;
-use std::net::{SocketAddr, TcpStream};
-use std::sync::{Arc, mpsc};
+use std::net::TcpStream;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The first pause before an address is tried again. It doubles.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The longest packet of a leader: a Java server may propose transactions that it could not read itself.
 const FROM_LEADER_MAX: usize = 64 << 20;
 
@@ -45,35 +42,7 @@ fn connect(peers: &Peers, to: ServerId, port: Port, timeout: Duration) -> io::Re
     let number = |quorum| if port == Port::Quorum { quorum } else { peers.observer_master_port() };
     let names = peers.address_book.quorum_ports(to);
     let addresses = Vec::from_iter(names.iter().flat_map(|(host, port)| look_up_quickly(host, number(*port))));
-    match (port, addresses.len()) {
-        (Port::Quorum, 2..) => race(addresses, Instant::now() + timeout),
-        _ => connect_to_any(addresses, timeout),
-    }
-}
-
-/// Tries all addresses side by side (`Learner.connectToLeader`). One that refuses is tried again, because a new leader
-/// may open its port a moment later, and a silent address must not delay that.
-fn race(addresses: Vec<SocketAddr>, deadline: Instant) -> io::Result<TcpStream> {
-    let left = move || deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-    let (sender, outcomes) = mpsc::channel();
-    for address in addresses {
-        let (sender, mut pause) = (sender.clone(), FIRST_PAUSE);
-        let attempts = move || {
-            loop {
-                let outcome = TcpStream::connect_timeout(&address, left());
-                let is_last = outcome.is_ok() || left() <= pause;
-                // The receiver is gone when another address has won.
-                if sender.send(outcome).is_err() || is_last || !sleep(pause) {
-                    return;
-                }
-                pause = (pause * 2).min(FIRST_PAUSE * 10);
-            }
-        };
-        thread("dial-leader".into(), attempts).map_err(io::Error::other)?;
-    }
-    drop(sender);
-    let mut failure = io::ErrorKind::TimedOut.into();
-    outcomes.iter().find_map(|outcome| outcome.map_err(|error| failure = error).ok()).ok_or(failure)
+    connect_to_any(&addresses, timeout)
 }
 
 fn authenticate(peers: &Arc<Peers>, link: LinkId, to: ServerId, socket: TcpStream) -> io::Result<Link> {
@@ -119,22 +88,5 @@ fn disconnect(error: io::Error) -> Disconnect {
     match error.kind() {
         UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe | NotConnected => Disconnect::ClosedByPeer,
         _ => Disconnect::Failed(error.to_string()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::server::net::addresses::socket_at;
-
-    #[test]
-    fn an_address_that_refuses_at_first_wins_against_one_that_always_does() {
-        let [never, late] = [(); 2].map(|()| socket_at(([127, 0, 0, 1], 0).into()).unwrap());
-        let addresses = [&never, &late].map(|socket| socket.local_addr().unwrap().as_socket().unwrap());
-        assert_eq!(race(addresses.into(), Instant::now()).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
-        let racing = std::thread::spawn(move || race(addresses.into(), Instant::now() + Duration::from_secs(60)));
-        std::thread::sleep(FIRST_PAUSE * 3);
-        late.listen(1).unwrap();
-        assert_eq!(racing.join().unwrap().unwrap().peer_addr().unwrap(), addresses[1]);
     }
 }

@@ -259,6 +259,11 @@ impl Link {
         queue.heard.filter(|_| !queue.closed).map(|heard| Holder { address: self.peer.ip(), heard })
     }
 
+    /// See [`is_open`](super::duplicates::is_open). The link cannot be used afterwards.
+    pub(super) fn is_open_at_peer(&self) -> bool {
+        super::duplicates::is_open(&self.shared.socket)
+    }
+
     fn count_received(&self, packets: &[Packet]) {
         if packets.is_empty() {
             return;

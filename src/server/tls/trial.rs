@@ -2,9 +2,9 @@
 //! nothing, because certificates are checked only once. A trial ends before the greeting, so no election sees it.
 
 use crate::config::{Config, Member};
+use crate::os::dial::connect_to_any;
 use crate::os::resolver::look_up;
 use crate::security::tls::{Rules, check_peer, explain, server_name};
-use crate::server::net::addresses::connect_to_any;
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use std::io::{self, Read};
@@ -81,7 +81,7 @@ fn hosts(member: &Member) -> Vec<String> {
 /// Connects to the election port of `peer`. Both certificates are checked, each by the other side.
 pub(super) fn with_peer(context: Arc<ClientConfig>, names: NameChecks, peer: &Member) -> io::Result<()> {
     let addresses = peer.addresses.iter().flat_map(|at| look_up(at.host.as_str(), at.election_port));
-    let mut socket = connect_to_any(addresses.collect(), TIMEOUT)?;
+    let mut socket = connect_to_any(&Vec::from_iter(addresses), TIMEOUT)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.set_nodelay(true)?;
 

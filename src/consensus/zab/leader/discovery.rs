@@ -35,11 +35,7 @@ impl Leader {
             }
         }
         for older in older {
-            self.close(
-                older,
-                format!("server.{member} opened a new connection; if this repeats, two servers have the same myid"),
-                out,
-            );
+            self.close(older, format!("server.{member} opened a new connection"), out);
         }
         if !mutant::is(Mutant::RejoinedAcksCount) {
             self.logged.remove(&member);

@@ -1,13 +1,14 @@
 //! Dials the election port of a peer: resolves its names, connects, and sends the greeting, which is ZooKeeper's
 //! `InitialMessage` (`QuorumCnxManager.initiateConnection`). Must not depend on the election algorithm.
 
+use super::table::Dial;
 use super::{HostPort, Shared, bracketed, millis};
 use crate::consensus::election::Greeting;
 use crate::consensus::zab::ServerId;
+use crate::os::dial::connect_to_any;
 use crate::os::platform;
 use crate::os::resolver;
 use crate::os::resolver::look_up;
-use crate::server::net::addresses::connect_to_any;
 use crate::server::threads::{sleep, thread};
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::HashSet;
@@ -21,8 +22,16 @@ use std::time::Duration;
 const ADDRESSES_MAX: usize = 8;
 /// Names of a member that are looked up beyond those of the configuration.
 const NAMES_MAX: usize = 4;
+/// How long only the configured addresses of a member are dialled, if its greeting names others.
+const CONFIGURED_HEAD_START: Duration = Duration::from_millis(500);
 /// Members that start together refuse each other for a moment; that is not worth a warning.
 const STARTUP_GRACE: Duration = Duration::from_secs(1);
+
+fn resolve<'a>(names: impl Iterator<Item = &'a HostPort>) -> Vec<SocketAddr> {
+    let mut seen = HashSet::new();
+    let found = names.flat_map(|(host, port)| look_up(host, *port));
+    found.filter(|address| seen.insert(*address)).take(ADDRESSES_MAX).collect()
+}
 
 impl Shared {
     /// Dials a peer unless it is connected or being dialled. `dial_back` is set if a peer with a smaller id has
@@ -32,15 +41,18 @@ impl Shared {
         if self.may_be_clone.load(Ordering::Relaxed) && self.table.has_answered(peer) {
             return;
         }
-        if self.is_closed() || !self.table.begin_dial(peer, self.lists(peer), dial_back.as_deref()) {
+        if self.is_closed() {
             return;
         }
+        let Some(dial) = self.table.begin_dial(peer, self.lists(peer), dial_back.as_deref()) else { return };
+
         let shared = self.clone();
         let dialing = thread("election-dial".into(), move || {
             let (mut connection, mut greeted) = (None, false);
-            match shared.greet(peer, &dial_back.unwrap_or_default()) {
+            match shared.greet(peer, dial, &dial_back.unwrap_or_default()) {
                 Ok(Some((socket, from))) => connection = shared.attach(peer, socket).zip(Some(from)),
                 Ok(None) => greeted = true,
+                Err(_) if !shared.table.is_latest_dial(peer, dial) => {}
                 Err(error) if error.kind() == io::ErrorKind::InvalidData && shared.may_warn(peer, &error) => {
                     tracing::warn!(peer, address = shared.address_of(peer), %error, "TLS or SASL handshake with a member failed on its election port");
                 }
@@ -60,7 +72,7 @@ impl Shared {
                 );
             }
             // End the dial only after the connection is attached, or a second dial could replace a working connection.
-            let again = shared.table.end_dial(peer, greeted);
+            let again = shared.table.end_dial(peer, dial, greeted);
             if connection.is_some_and(|(socket, from)| shared.read(peer, from, &socket)) {
                 let why = "the connection was accepted and then closed: the member is down behind a proxy, or it rejects \
                            this server (see its log)";
@@ -71,7 +83,7 @@ impl Shared {
             }
         });
         if dialing.is_err() {
-            self.table.end_dial(peer, false);
+            self.table.end_dial(peer, dial, false);
         }
     }
 
@@ -110,32 +122,24 @@ impl Shared {
         }
     }
 
-    /// Connects and sends the greeting. Returns `None` if the peer has the larger id, and will dial back. The `extra`
-    /// addresses from the peer's own greeting are tried after the configured ones, because they are untrusted and
-    /// lookups take time.
-    fn greet(&self, peer: ServerId, extra: &[HostPort]) -> io::Result<Option<(TcpStream, IpAddr)>> {
+    /// Connects and sends the greeting. Returns `None` if the peer has the larger id, and will dial back. `extra` has the
+    /// addresses from the peer's own greeting.
+    fn greet(&self, peer: ServerId, dial: Dial, extra: &[HostPort]) -> io::Result<Option<(TcpStream, IpAddr)>> {
         let configured = self.peers.address_book.election_ports(peer);
         let names = if configured.is_empty() { extra } else { &configured };
         let names: Vec<String> = names.iter().map(|(host, _)| host.clone()).collect();
         // As in Apache ZooKeeper, the last of several addresses supplies the host of the member's Kerberos principal.
         let host = names.last().map_or("", String::as_str);
         self.peers.credentials.fetch_ticket(host)?;
-        let elsewhere: Vec<&HostPort> =
-            extra.iter().filter(|name| !configured.contains(name)).take(NAMES_MAX).collect();
-        let connect = |names: &mut dyn Iterator<Item = &HostPort>| {
-            let mut found: Vec<SocketAddr> = names.flat_map(|(host, port)| look_up(host, *port)).collect();
-            let mut seen = HashSet::new();
-            found.retain(|address| seen.insert(*address));
-            found.truncate(ADDRESSES_MAX);
-            connect_to_any(found, millis(self.peers.config.cnx_timeout_ms.into())).inspect(resolver::connected)
-        };
-        let socket = connect(&mut configured.iter()).or_else(|error| match elsewhere.is_empty() {
-            true => Err(error),
-            false => connect(&mut elsewhere.into_iter()),
-        })?;
+
+        let socket = self.connect(&configured, extra).inspect(resolver::connected)?;
         let address = socket.peer_addr()?.ip();
         self.prepare(&socket, Some(peer))?;
         let mut socket = self.peers.credentials.dialled(socket, &names, self.timeout)?;
+        if !self.table.begin_greeting(peer, dial) {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+
         let mut addresses = Vec::from_iter(self.peers.address_book.own_election_ports().iter().map(bracketed));
         if !self.peers.config.multi_address_enabled {
             addresses.truncate(1);
@@ -144,6 +148,21 @@ impl Shared {
         socket.write_all(&Greeting { server: self.peers.me, addresses }.encode())?;
         self.peers.credentials.authenticate_to_peer(&socket, host, self.timeout)?;
         Ok((peer < self.peers.me).then_some((socket, address)))
+    }
+
+    /// The `extra` addresses join the configured ones late, because they are untrusted and their lookups take time.
+    fn connect(&self, configured: &[HostPort], extra: &[HostPort]) -> io::Result<TcpStream> {
+        let timeout = millis(self.peers.config.cnx_timeout_ms.into());
+        let mut addresses = resolve(configured.iter());
+        let elsewhere = Vec::from_iter(extra.iter().filter(|name| !configured.contains(name)).take(NAMES_MAX));
+
+        if !elsewhere.is_empty() {
+            if let Ok(socket) = connect_to_any(&addresses, timeout.min(CONFIGURED_HEAD_START)) {
+                return Ok(socket);
+            }
+            addresses.extend(resolve(elsewhere.into_iter()));
+        }
+        connect_to_any(&addresses, timeout)
     }
 
     /// Sets the socket options. Once the peer is identified, they limit how long it may leave bytes unacknowledged; it

@@ -14,6 +14,7 @@ use crate::server::net::addresses::{Reservation, bind};
 use crate::server::net::named_port;
 use crate::server::net::own_names::{STALE_NAME_TIMEOUT, is_foreign, is_name, warn_stale};
 use crate::server::peers::address_book::AddressBook;
+use crate::server::peers::duplicates::is_open;
 use crate::server::peers::ports;
 use crate::server::threads::{Group, sleep};
 use crate::server::{ELECTION_PORT, ServerError, locked, thread};
@@ -23,9 +24,6 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-
-/// A peer that has sent this many bytes on a refused connection counts as still sending.
-const UNREAD_MAX: u64 = 1 << 20;
 
 /// Attempts at binding unless `electionPortBindRetry` says otherwise.
 const BIND_ATTEMPTS: u32 = 3;
@@ -260,6 +258,7 @@ impl Shared {
     /// Reads the greeting and serves the connection. Only a connection dialled by the larger id is kept, so this server
     /// closes one from a smaller id and dials back.
     fn greeted(self: &Arc<Self>, socket: TcpStream, from: SocketAddr) -> io::Result<()> {
+        let arrived = Instant::now();
         self.prepare(&socket, None)?;
         let wire = Arc::new(socket.try_clone()?);
         let permit = self.handshakes.admit(wire.clone())?;
@@ -286,10 +285,8 @@ impl Shared {
             return Err(invalid(format!("invalid server id {peer}; give that server a myid file")));
         }
 
-        let arrived = Instant::now();
         if let Err(duplicate) = self.peers.claim_id(peer, from.ip(), || self.table.holder(peer)) {
-            // A member may abandon a connection and dial again, and the earlier one may be handled last. A larger id
-            // keeps open the connection that it uses. A smaller id closes every one, so only a repetition is proof.
+            // A larger id keeps open the connection that it uses. A smaller id closes every one, so only a repetition is proof.
             let is_second_process =
                 if peer > self.peers.me { is_open(&socket) } else { self.table.note_ignored_greeting(peer, arrived) };
             if is_second_process {
@@ -301,13 +298,6 @@ impl Shared {
         }
         drop(permit);
 
-        if self.table.dialled_from(peer, from.ip()) {
-            tracing::error!(
-                peer,
-                %from,
-                "this server id connects from alternating addresses; check whether two servers have the same myid"
-            );
-        }
         if peer < self.peers.me {
             self.table.drop_old(peer);
             drop((socket, wire));
@@ -325,15 +315,6 @@ impl Shared {
             self.read(peer, from.ip(), &socket);
         }
         Ok(())
-    }
-}
-
-/// Whether the peer still has its end open. Discards what it has sent, so the connection cannot be used afterwards.
-fn is_open(socket: &TcpStream) -> bool {
-    let unread = socket.set_nonblocking(true).and_then(|()| io::copy(&mut socket.take(UNREAD_MAX), &mut io::sink()));
-    match unread {
-        Ok(bytes) => bytes == UNREAD_MAX,
-        Err(error) => error.kind() == io::ErrorKind::WouldBlock,
     }
 }
 

@@ -17,10 +17,16 @@ const UNLISTED_MAX: usize = 32;
 /// How long a peer with a larger id has to dial back, beyond the time that the network needs. A second greeting would
 /// make it drop the connection that it has just opened.
 pub(super) const DIAL_BACK: Duration = Duration::from_millis(400);
-/// If the source address of a server id changes this often in a minute, two servers probably share that id.
-const MOVES_SUSPECT: u32 = 3;
+/// The most dials of one peer that wait for a connection at a time.
+const DIALS_MAX: usize = 4;
 /// A warning is logged after this many greetings to a larger id that does not dial back.
 const GREETINGS_SUSPECT: u32 = 5;
+
+/// One attempt to connect to a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Dial {
+    began: Instant,
+}
 
 #[derive(Default)]
 struct Peer {
@@ -35,16 +41,16 @@ struct Peer {
     heard: Option<Holder>,
     /// When a greeting was first ignored because `socket` works.
     ignored_since: Option<Instant>,
-    dialing_since: Option<Instant>,
-    /// The addresses from a dial-back request that arrived while the peer was already being dialled.
+    /// The dials that may still greet the peer. The first one that connects removes the others.
+    dials: Vec<Dial>,
+    /// The only dial has connected.
+    is_greeting: bool,
+    /// The addresses from a dial-back request that arrived while no further dial could begin.
     again: Option<Vec<HostPort>>,
     /// When the connection with which the peer answers the last greeting can be expected.
     answer_due: Option<Instant>,
     /// Greetings sent since the last established connection.
     greetings: u32,
-    dialler: Option<IpAddr>,
-    moves: u32,
-    moved_since: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -96,40 +102,63 @@ impl Table {
     /// `pause`, because they may be dialling back.
     pub fn lost(&self, pause: Duration) -> Vec<ServerId> {
         let is_lost = |peer: &Peer| {
-            let waits = peer.dialing_since.is_some() || peer.answer_due.is_some_and(|at| at.elapsed() < pause);
+            let waits = !peer.dials.is_empty() || peer.answer_due.is_some_and(|at| at.elapsed() < pause);
             peer.listed && peer.last.is_some() && peer.socket.is_none() && !waits
         };
         locked(&self.peers).iter().filter(|(_, peer)| is_lost(peer)).map(|(id, _)| *id).collect()
     }
 
-    /// Returns whether the caller may dial: the peer is neither connected nor being dialled. `dial_back` holds the
-    /// addresses from the peer's dial-back request, if there is one.
-    pub fn begin_dial(&self, id: ServerId, listed: bool, dial_back: Option<&[HostPort]>) -> bool {
+    /// Begins a dial, unless the peer is connected or being dialled. `dial_back` holds the addresses from the peer's
+    /// dial-back request. Such a request shows that the peer is up, so it does not wait for a dial that has no connection.
+    pub fn begin_dial(&self, id: ServerId, listed: bool, dial_back: Option<&[HostPort]>) -> Option<Dial> {
         let mut peers = locked(&self.peers);
         let peer = Self::entry(&mut peers, id, listed);
-        if peer.dialing_since.is_some() {
+        let dials_max = if dial_back.is_some() && !peer.is_greeting { DIALS_MAX } else { 1 };
+        if peer.dials.len() >= dials_max {
             peer.again = dial_back.map(<[_]>::to_vec).or(peer.again.take());
-            return false;
+            return None;
         }
         if peer.socket.is_some() {
-            return false;
+            return None;
         }
-        peer.dialing_since = Some(Instant::now());
+
+        let dial = Dial { began: Instant::now() };
+        peer.dials.push(dial);
+        Some(dial)
+    }
+
+    /// Returns whether a dial that has connected may send its greeting. A second greeting would make the peer drop a
+    /// working connection.
+    pub fn begin_greeting(&self, id: ServerId, dial: Dial) -> bool {
+        let mut peers = locked(&self.peers);
+        let Some(peer) = peers.get_mut(&id).filter(|peer| !peer.is_greeting && peer.dials.contains(&dial)) else {
+            return false;
+        };
+
+        peer.dials = vec![dial];
+        peer.is_greeting = true;
         true
+    }
+
+    /// Whether the failure of this dial says anything about the peer: no other dial or connection has taken its place.
+    pub fn is_latest_dial(&self, id: ServerId, dial: Dial) -> bool {
+        locked(&self.peers).get(&id).is_some_and(|peer| peer.dials.last() == Some(&dial))
     }
 
     /// Ends a dial. If the peer has requested a dial-back meanwhile and is still not connected, returns the addresses
     /// from that request.
-    pub fn end_dial(&self, id: ServerId, greeted: bool) -> Option<Vec<HostPort>> {
+    pub fn end_dial(&self, id: ServerId, dial: Dial, greeted: bool) -> Option<Vec<HostPort>> {
         let mut peers = locked(&self.peers);
         let peer = peers.get_mut(&id)?;
+        let at = peer.dials.iter().position(|other| *other == dial)?;
+        peer.dials.remove(at);
+        peer.is_greeting = false;
 
         // The greeting has yet to arrive, and the peer's own dial takes as long as this one.
-        let since = peer.dialing_since.take().filter(|_| greeted);
-        peer.answer_due = since.map(|since| Instant::now() + 2 * since.elapsed());
+        peer.answer_due = greeted.then(|| Instant::now() + 2 * dial.began.elapsed());
 
         let again = peer.again.take().filter(|_| peer.socket.is_none());
-        if !peer.listed && peer.socket.is_none() && again.is_none() && !greeted {
+        if !peer.listed && peer.socket.is_none() && peer.dials.is_empty() && again.is_none() && !greeted {
             peers.remove(&id);
         }
         again
@@ -151,21 +180,6 @@ impl Table {
         self.filled.notify_all();
     }
 
-    /// Records the source address of an incoming connection. Returns whether the address of this id changes too often
-    /// for one server.
-    pub fn dialled_from(&self, id: ServerId, from: IpAddr) -> bool {
-        let mut peers = locked(&self.peers);
-        let Some(peer) = peers.get_mut(&id) else { return false };
-        if peer.dialler.replace(from).is_none_or(|before| before == from) {
-            return false;
-        }
-        if peer.moved_since.is_none_or(|since| since.elapsed() > Duration::from_secs(60)) {
-            (peer.moved_since, peer.moves) = (Some(Instant::now()), 0);
-        }
-        peer.moves += 1;
-        peer.moves == MOVES_SUSPECT
-    }
-
     /// Replaces the peer's connection, and queues the last message again.
     pub fn connect(&self, id: ServerId, socket: Arc<TcpStream>, listed: bool) {
         let mut peers = locked(&self.peers);
@@ -173,6 +187,9 @@ impl Table {
         (peer.answer_due, peer.greetings) = (None, 0);
         peer.heard = None;
         peer.ignored_since = None;
+        if !peer.is_greeting {
+            peer.dials.clear();
+        }
         if let Some(old) = peer.socket.replace(socket) {
             let _ = old.shutdown(Shutdown::Both);
         }
@@ -192,7 +209,7 @@ impl Table {
             && peer.socket.as_ref().is_some_and(|current| Arc::ptr_eq(current, socket))
         {
             (peer.socket, was_current) = (None, true);
-            if !listed && peer.dialing_since.is_none() {
+            if !listed && peer.dials.is_empty() {
                 peers.remove(&id);
             }
         }
@@ -214,8 +231,8 @@ impl Table {
         locked(&self.peers).get(&id).filter(|peer| peer.socket.is_some())?.heard
     }
 
-    /// Notes that a greeting was ignored, and returns whether another one had been before it `arrived`. The first may have
-    /// crossed this server's own dial.
+    /// Notes that a greeting was ignored, and returns whether another one had been before its connection `arrived`.
+    /// Earlier connections may have crossed this server's own dial.
     pub fn note_ignored_greeting(&self, id: ServerId, arrived: Instant) -> bool {
         locked(&self.peers)
             .get_mut(&id)
@@ -291,28 +308,51 @@ mod tests {
     }
 
     #[test]
-    fn one_dial_runs_at_a_time_and_a_dial_back_request_is_remembered() {
+    fn one_dial_greets_at_a_time_and_a_dial_back_request_is_remembered() {
         let peers = Table::default();
         let moved = [("10.0.0.2".to_owned(), 3888)];
-        assert!(peers.begin_dial(2, true, None));
-        assert!(!peers.begin_dial(2, true, None));
-        assert_eq!(peers.end_dial(2, false), None);
-        assert!(peers.begin_dial(2, true, None));
-        assert!(!peers.begin_dial(2, true, Some(&moved)), "it is being dialled");
-        assert!(!peers.begin_dial(2, true, None));
-        assert_eq!(peers.end_dial(2, false).as_deref(), Some(&moved[..]), "the next dial uses the new address");
-        assert!(peers.begin_dial(2, true, None) && peers.end_dial(2, true).is_none());
+        let dial = peers.begin_dial(2, true, None).unwrap();
+        assert_eq!(peers.begin_dial(2, true, None), None);
+        assert_eq!(peers.end_dial(2, dial, false), None);
+
+        let dial = peers.begin_dial(2, true, None).unwrap();
+        assert!(peers.begin_greeting(2, dial));
+        assert_eq!([peers.begin_dial(2, true, Some(&moved)), peers.begin_dial(2, true, None)], [None; 2]);
+        assert_eq!(peers.end_dial(2, dial, false).as_deref(), Some(&moved[..]), "the next dial uses the new address");
+
+        let dial = peers.begin_dial(2, true, None).unwrap();
+        assert_eq!(peers.end_dial(2, dial, true), None);
         assert!(!peers.offer(2, Vec::new(), true), "it was greeted, and has a moment to dial back");
+    }
+
+    #[test]
+    fn a_dial_back_request_overtakes_dials_without_a_connection() {
+        let peers = Table::default();
+        let dials = Vec::from_iter((0..2 * DIALS_MAX).filter_map(|_| peers.begin_dial(2, true, Some(&[]))));
+        assert_eq!(dials.len(), DIALS_MAX);
+
+        let (first, last) = (dials[0], dials[DIALS_MAX - 1]);
+        assert!(peers.begin_greeting(2, last));
+        assert!(!peers.begin_greeting(2, first) && !peers.is_latest_dial(2, first));
+    }
+
+    #[test]
+    fn a_dial_is_void_once_the_peer_has_connected() {
+        let peers = Table::default();
+        let dial = peers.begin_dial(2, true, None).unwrap();
+        peers.connect(2, pair().0, true);
+        assert!(!peers.begin_greeting(2, dial) && !peers.is_latest_dial(2, dial));
     }
 
     #[test]
     fn a_peer_behind_a_slow_link_has_more_time_to_dial_back() {
         let peers = Table::default();
         peers.begin_dial(2, true, None);
-        locked(&peers.peers).get_mut(&2).unwrap().dialing_since = Some(Instant::now() - Duration::from_secs(2));
+        let dial = Dial { began: Instant::now() - Duration::from_secs(2) };
+        locked(&peers.peers).get_mut(&2).unwrap().dials = vec![dial];
 
         let ended = Instant::now();
-        peers.end_dial(2, true);
+        peers.end_dial(2, dial, true);
         assert!(locked(&peers.peers)[&2].answer_due >= Some(ended + Duration::from_secs(4)));
     }
 
@@ -346,14 +386,5 @@ mod tests {
             );
             peers.disconnect(2, &socket, true);
         }
-    }
-
-    #[test]
-    fn an_id_that_alternates_between_two_addresses_is_reported() {
-        let peers = Table::default();
-        peers.offer(2, Vec::new(), true);
-        let [one, two] = ["10.0.0.1", "10.0.0.2"].map(|ip| ip.parse().unwrap());
-        let seen: Vec<bool> = [one, one, two, one, two, one].map(|from| peers.dialled_from(2, from)).to_vec();
-        assert_eq!(seen, [false, false, false, false, true, false]);
     }
 }

@@ -5,6 +5,7 @@ use crate::config::{Config, Ensemble, SystemProperties};
 use crate::consensus::election::{Greeting, PeerState, Vote};
 use crate::consensus::zab::{LinkId, Packet};
 use crate::member::{Disconnect, Transfer};
+use crate::os::dial::testing::{refusing, silent};
 use crate::server::peers::{Host, Link};
 use crate::wire::proto::Zxid;
 use std::io::Write;
@@ -200,6 +201,28 @@ fn a_smaller_id_that_dials_is_dialled_back_and_receives_the_last_vote_again() {
     let (mut second, _) = greeting_on(&peer);
     assert_eq!(vote_on(&mut second).vote.leader, 2);
     while first.read(&mut [0; 512]).unwrap_or(0) > 0 {}
+}
+
+#[test]
+fn a_member_that_has_moved_is_dialled_back_while_its_configured_address_is_silent() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("myid"), "2\n").unwrap();
+    let ((_dead, dead), (free, own)) = (silent(), refusing());
+    let text = format!(
+        "dataDir={}\nclientPort=0\ninitLimit=20\nsyncLimit=6\ncnxTimeout=100000\n\
+         server.1=127.0.0.1:1:{}\nserver.2=127.0.0.1:2:{}\n",
+        dir.path().display(),
+        dead.port(),
+        own.port()
+    );
+    let config = Config::parse(text.as_bytes(), &dir.path().join("zoo.cfg"), &SystemProperties::default()).unwrap();
+    drop(free);
+    let (election, _votes) = start(&config, 2).unwrap();
+    election.send(1, &looking(7), None);
+
+    let moved = TcpListener::bind("127.0.0.1:0").unwrap();
+    drop(greet_as(own.port(), 1, &moved.local_addr().unwrap().to_string()));
+    assert_eq!(vote_on(&mut greeting_on(&moved).0).vote.round, 7);
 }
 
 #[test]
