@@ -1,9 +1,10 @@
 """The launcher for tests on asyncio, whose loop must keep running while they wait for a server."""
 
 import asyncio
+import os
 import signal
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from time import monotonic
 from typing import Self, TypeVar
@@ -13,6 +14,7 @@ from .network import Network
 from .programs import Program, installed
 from .server import SETTINGS, Server, enlist
 from .site import EMPTY_SITE, Site
+from .topology import Topology
 from .wire import Op, read_mode
 
 T = TypeVar("T")
@@ -41,6 +43,16 @@ class Member(Server):
         self.config = directory / f"{number}.cfg"
         self.log = directory / f"{number}.log"
         self.disk_control = directory / "data" / f"{number}-disk-delay"
+        self.is_in_container = False
+
+    def send(self, number: signal.Signals) -> None:
+        """The process that has started a container passes no signal on."""
+        if self.is_in_container and self.is_running:
+            for child in Path(f"/proc/{self.pid}/task/{self.pid}/children").read_text().split():
+                with suppress(ProcessLookupError):
+                    os.kill(int(child), number)
+                return
+        super().send(number)
 
     async def stop(self, how: signal.Signals = signal.SIGKILL) -> None:
         self.send(how)
@@ -84,11 +96,17 @@ class AsyncEnsemble:
         slow_disks: bool = False,
         site: Site = EMPTY_SITE,
     ) -> None:
-        self.members = {n: Member(n, program, directory, network.host(n) if network else "127.0.0.1") for n, program in programs.items()}
+        assert network or not site.network, "the network of a site is built on a Network"
+        self.topology = topology = Topology(site.network, network, programs, directory) if network else None
+        self.members = {n: Member(n, program, directory, topology.address(n) if topology else "127.0.0.1") for n, program in programs.items()}
         self.voters = [n for n in programs if n not in observers]
+
         servers = enlist(self.members)
-        for n in observers:
-            servers[f"server.{n}"] += ":observer"
+        for n, member in self.members.items():
+            role = ":observer" if n in observers else ""
+            # The commands could not guess the client ports.
+            client_port = f";{member.port}" if site.network else ""
+            servers[f"server.{n}"] = member.peer_address(topology.listed(n) if topology else "") + role + client_port
 
         for n, member in self.members.items():
             lines = dict(SETTINGS)
@@ -98,8 +116,9 @@ class AsyncEnsemble:
             member.environment = {**member.environment, **site.environment()}
             site.fill(member.data)
 
-            if network:
-                member.prefix += network.prefix(n)
+            if topology:
+                member.prefix += topology.server_prefix(n)
+                member.is_in_container = topology.has_containers
             if slow_disks:
                 member.prefix += [*installed("slow_disk"), str(member.disk_control)]
 
@@ -147,9 +166,9 @@ class AsyncEnsemble:
                 return leader
         return None
 
-    async def settle(self) -> int:
-        """Waits until every member serves. Returns the leader."""
-        for n, member in self.members.items():
-            await until(f"member {n} to join", member.mode)
-            await until(f"member {n} to serve", member.serves)
+    async def settle(self, *members: int) -> int:
+        """Waits until these members serve, by default all. Returns the leader."""
+        for n in members or self.members:
+            await until(f"member {n} to join", self.members[n].mode)
+            await until(f"member {n} to serve", self.members[n].serves)
         return await until("a leader", self.leader)

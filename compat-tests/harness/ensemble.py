@@ -53,6 +53,7 @@ class Ensemble:
         extra: Sequence[str] = (),
         site: Site = EMPTY_SITE,
     ) -> None:
+        assert not site.network, "only AsyncEnsemble can build the network of a site"
         self.kinds = dict(kinds)
         self.environment = site.environment()
         self.folder = tempfile.mkdtemp(prefix="ensemble-")

@@ -55,6 +55,8 @@ class Network:
     def __init__(self, members: Collection[int], mtu: int = 1500) -> None:
         assert sandbox.is_entered(), "the links would change the host"
         self.links = list(itertools.permutations(members, 2))
+        # False if a `Topology` has put all members on one host.
+        self.has_links = True
         self._loop = asyncio.get_running_loop()
         self._subnet = next(SUBNETS)
         self._mtu = mtu
@@ -65,6 +67,14 @@ class Network:
 
     def host(self, member: int) -> str:
         return f"10.{self._subnet}.0.{member}"
+
+    def ipv6_host(self, member: int) -> str:
+        """Only a `Topology` assigns this address."""
+        return f"fd00:{self._subnet}::{member:x}"
+
+    def virtual_host(self, member: int) -> str:
+        """An address that no host has."""
+        return f"10.{self._subnet}.2.{member}"
 
     def prefix(self, member: int) -> list[str]:
         """Runs the command that follows on the member's host."""
@@ -81,6 +91,7 @@ class Network:
 
     @contextmanager
     def apply(self, rule: Rule) -> Iterator[None]:
+        assert self.has_links, "members on one host have no links that could fail"
         self._rules.append(rule)
         try:
             yield
@@ -123,8 +134,10 @@ class Network:
         with suppress(BlockingIOError):
             for _ in range(BATCH_PACKETS):
                 packet = os.read(self._devices[source], self._mtu)
-                version, target = packet[0] >> 4, packet[19]
-                if version == 4 and target in self._devices:
+                # The last byte of the destination names the member. IPv6 also sends to multicast addresses.
+                is_ipv4 = packet[0] >> 4 == 4
+                target = packet[19] if is_ipv4 else packet[39]
+                if (is_ipv4 or packet[24] != 0xFF) and target in self._devices:
                     self._route((source, target), packet)
 
     def _route(self, link: Link, packet: bytes) -> None:

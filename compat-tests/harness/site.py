@@ -1,7 +1,7 @@
 """What sets a production ensemble apart from a new, empty one. Both launchers of ensembles take a `Site`."""
 
 import os
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 from random import Random
 
@@ -10,6 +10,7 @@ from .programs import installed
 
 # The subtree to which `Site.subtree_rate` applies.
 RATED_PATH = "/writes"
+IPV6_FILTERED, IPV4_FILTERED, NAT, SIDECAR, HOST = NETWORKS = ("ipv6-filtered", "ipv4-filtered", "nat", "sidecar", "host")
 HEAP_BASE_MB, ZNODES_PER_HEAP_MB = 768, 1500
 
 
@@ -28,15 +29,21 @@ class Site:
     # Requests per second, above which they are delayed. All clients of a test have one address.
     subtree_rate: int = 0
     address_rate: int = 0
+    # One of NETWORKS, which `topology` builds. Empty if the members reach each other directly.
+    network: str = ""
 
     def __post_init__(self) -> None:
-        if not all(isinstance(value, int) and value >= 0 for value in astuple(self)):
+        *numbers, network = astuple(self)
+        if not all(isinstance(value, int) and value >= 0 for value in numbers):
             raise ValueError("the properties of a site are whole numbers, from 0")
+        if network not in ("", *NETWORKS):
+            raise ValueError(f"the network of a site is one of {', '.join(NETWORKS)}")
 
     @staticmethod
-    def draw(seed: int) -> "Site":
+    def draw(seed: int, *, with_network: bool = False) -> "Site":
+        """`with_network` changes no other property. Consecutive seeds have each network in turn."""
         random = Random(f"site {seed}")
-        return Site(
+        site = Site(
             cores=random.choice([2, 4, 5, 8, 16, 32, 64, 96]),
             znodes=random.choice([0, 3_000, 30_000, 30_000, 100_000, 100_000, 300_000, 1_000_000]),
             old_files=random.choice([0, 100, 2_000, 5_000]),
@@ -45,6 +52,7 @@ class Site:
             subtree_rate=random.choice([0, 100, 1000]),
             address_rate=random.choice([0, 0, 2000]),
         )
+        return replace(site, network=NETWORKS[seed % len(NETWORKS)]) if with_network else site
 
     def settings(self) -> dict[str, object]:
         """Returns settings for `Server.configure`."""
@@ -62,6 +70,11 @@ class Site:
             settings["requestRate.perIdentity"] = self.address_rate
         if self.subtree_rate or self.address_rate:
             settings["requestRate.delay"] = "true"
+
+        if self.network:
+            settings["clientPortAddress"] = None
+        if self.network == NAT:
+            settings["quorumListenOnAllIPs"] = "true"
         return settings
 
     @property
@@ -76,6 +89,11 @@ class Site:
             variables["APPARENT_CORES"] = str(self.cores)
             variables["LD_PRELOAD"] = extended("LD_PRELOAD", *installed("cores"))
             jvm_flags.append(f"-XX:ActiveProcessorCount={self.cores}")
+        if self.network in (IPV4_FILTERED, IPV6_FILTERED):
+            # lib/java-server turns IPv6 off.
+            jvm_flags.append("-Djava.net.preferIPv4Stack=false")
+        if self.network == IPV4_FILTERED:
+            jvm_flags.append("-Djava.net.preferIPv6Addresses=true")
 
         if jvm_flags:
             variables["SERVER_JVMFLAGS"] = extended("SERVER_JVMFLAGS", *jvm_flags)
