@@ -10,8 +10,10 @@ from harness.site import Site
 from .plan import Client, Plan, Trouble
 
 TIMEOUTS_S = [(10,), (10,), (10, 18), (10, 30), (18, 30), (6, 18), (4, 10, 30)]
-# The length of the list in `main_troubles`.
-SIMPLE_TROUBLES = 16
+# Curator gets 40 s from a server with the default limit, and asks for 60 s. HBase asks for 90 s.
+LONG_TIMEOUTS_S = (40, 60, 90)
+# The length of the list in `main_troubles`, and the place in it of the trouble that isolates one member.
+SIMPLE_TROUBLES, ISOLATION = 16, 12
 
 
 def draw(seed: int) -> Plan:
@@ -32,7 +34,27 @@ def draw(seed: int) -> Plan:
         plan = SHAPED_TROUBLES[turn - SIMPLE_TROUBLES](random, plan, main.at_s)
     if random.random() < 0.35:
         plan = replace(plan, troubles=(*plan.troubles, side_trouble(random, plan.troubles[0], tuple(plan.members))))
-    return plan
+    return lengthened(Random(f"lengths {seed}"), plan, turn == ISOLATION)
+
+
+def lengthened(random: Random, plan: Plan, is_isolation: bool) -> Plan:
+    """Gives some plans long sessions, and most isolations twice syncLimit. Only those show a wait that grows with the timeout."""
+    main, *others = plan.troubles
+    if is_isolation and random.random() < 0.75:
+        follower = (random.randrange(1, plan.voters),)
+        main = replace(main, seconds=round(random.uniform(20, 25), 2), members=random.choice([main.members, follower, follower]))
+        plan = replace(plan, troubles=(main, *others))
+
+    # On a member that falls ever further behind, a writer's waits multiply until it gives up. If it never does, the moment
+    # of its first write decides its longest wait, on both servers.
+    if plan.has("falling-behind") or not (is_isolation or random.random() < 0.3):
+        return plan
+
+    def lengthen(client: Client) -> Client:
+        is_chosen = client.activity != "dead" and random.random() < 0.6
+        return replace(client, timeout_s=random.choice(LONG_TIMEOUTS_S)) if is_chosen else client
+
+    return replace(plan, clients=tuple(map(lengthen, plan.clients)))
 
 
 def main_troubles(random: Random, voters: int, members: tuple[int, ...]) -> list[Trouble]:

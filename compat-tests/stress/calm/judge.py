@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from .expected import expected_failure_for
 from .outcome import Harm, Outcome
 from .plan import Plan
-from .trades import trade_for
+from .trades import hold_max_s, trade_for
 
 # A time is worse than Java's if it exceeds this multiple of it, and the noise of its kind.
 TIME_FACTOR = 1.25
@@ -52,11 +52,11 @@ def victims(outcome: Outcome, kind: str) -> set[str]:
 
 
 def covers_time(java: Harm, ours: Harm) -> bool:
-    """A greater harm covers only a wait of up to the session timeout, because a longer wait is the greater harm."""
+    """A greater harm covers a wait only for as long as a member may hold a client, because a longer wait is the greater harm."""
     scale = SCALES[ours.kind]
     if java.kind == ours.kind:
         return length_s(ours) <= TIME_FACTOR * length_s(java) + scale.noise_s
-    return ours.kind == "wait" and counts(java) and ours.seconds <= ours.timeout_s + scale.noise_s
+    return ours.kind == "wait" and counts(java) and ours.seconds <= hold_max_s(ours) + scale.noise_s
 
 
 def covered_events(java: Sequence[Harm], kind: str) -> int:

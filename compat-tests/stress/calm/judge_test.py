@@ -59,6 +59,28 @@ class JudgeTest(unittest.TestCase):
             self.assertFalse(untraded(PLAN, outcome(replace(CLOSED, kind="wait", seconds=10)), [outcome(java)]))
             self.assertTrue(untraded(PLAN, outcome(replace(CLOSED, kind="wait", seconds=13)), [outcome(java)]))
 
+    def test_a_longer_timeout_excuses_no_longer_wait_on_a_cut_follower(self) -> None:
+        """Java's follower closes the connection after syncLimit. Its writer has then waited for 11 s, and its reader for 1 s."""
+        def passes(timeout_s: int, wait_s: float, java_wait_s: float) -> bool:
+            closed = replace(CLOSED, timeout_s=timeout_s)
+            wait = replace(closed, kind="wait", at_s=2, seconds=wait_s)
+            ours = Outcome([closed, wait], [Injection("cut", [1], 3, 2, 60)])
+            return not untraded(PLAN, ours, [outcome(closed, replace(wait, seconds=java_wait_s))])
+
+        for timeout_s in (30, 40, 90):
+            for java_wait_s in (1, 11):
+                self.assertTrue(passes(timeout_s, 11, java_wait_s))
+                self.assertFalse(passes(timeout_s, 0.6 * timeout_s, java_wait_s))
+
+    def test_the_draw_has_long_sessions_on_a_follower_that_is_cut_off_for_long(self) -> None:
+        def shows_a_long_hold(plan: Plan) -> bool:
+            cut = plan.troubles[0]
+            writers = [each for each in plan.clients if each.activity == "write" and each.timeout_s == 90 and not each.pinned]
+            is_long = cut.kind in ("cut", "mute", "stall") and cut.seconds >= 20
+            return is_long and any(each.member < plan.voters and cut.members == (each.member,) for each in writers)
+
+        self.assertTrue(any(shows_a_long_hold(draw(seed)) for seed in range(30 * MAIN_TROUBLES)))
+
     def test_two_owners_fail_the_first_time_whatever_java_does(self) -> None:
         shared = outcome(replace(CLOSED, kind="shared-lock", seconds=1))
         self.assertIn("shared-lock", repeated(PLAN, [shared], [shared]))
@@ -161,6 +183,13 @@ class JudgeTest(unittest.TestCase):
         self.assertFalse(is_traded(lock, "pause", [3], 2))
         self.assertFalse(is_traded(lock, "kill", [3], 2, elections=1))
         self.assertFalse(is_traded(replace(lock, seconds=33), "pause", [3], 2, elections=1))
+
+    def test_the_election_after_an_exit_keeps_no_lock(self) -> None:
+        lock = replace(CLOSED, kind="dead-lock", at_s=0, seconds=29)
+        for killed in ([3], [1, 2]):
+            ours = Outcome([], [Injection("lag", [1, 2, 3], 3, 2, 60, 0.6), Injection("kill", killed, 3, 8, 20)], elections=1)
+            self.assertFalse(passes_with(PLAN, ours, lock))
+            self.assertTrue(passes_with(PLAN, replace(ours, elections=2), lock))
 
 
 class LeaderSearchTest(unittest.TestCase):

@@ -123,10 +123,18 @@ def known_members(plan: Plan, harm: Harm) -> list[int]:
     return [harm.member] if is_pinned(plan, harm) else list(plan.members)
 
 
+def hold_max_s(harm: Harm) -> float:
+    """How long a member may keep a client waiting in place of closing its connection.
+
+    A Java member closes it after syncLimit, and the client moves. A longer session timeout must not make that outage longer.
+    """
+    return min(harm.timeout_s, SYNC_LIMIT_S + TICK_S)
+
+
 def lease_wait_max_s(plan: Plan, outcome: Outcome, harm: Harm) -> float:
-    """However long a trouble lasts, a lease ends within the timeout. A new one takes two confirmations, on the best known member."""
+    """However long a trouble lasts, the member lets the client go. A new lease takes two confirmations, on the best known member."""
     age_s = min(sum(unconfirmed_s(plan, each, member) for each in outcome.injections) for member in known_members(plan, harm))
-    return harm.timeout_s + RECONNECT_S + 2 * age_s
+    return hold_max_s(harm) + RECONNECT_S + 2 * age_s
 
 
 def lease_delays(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
@@ -199,9 +207,13 @@ def searches_for_leader(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
 
 
 def early_election_keeps_lock(plan: Plan, outcome: Outcome, harm: Harm) -> bool:
-    """Three timeouts count from the client's death, and syncLimit plus the timeout from the leader's first silence."""
+    """Three timeouts count from the client's death, and syncLimit plus the timeout from the leader's first silence.
+
+    The election after the exit of the leader, or of its quorum, is not early.
+    """
+    exits = [each for each in outcome.injections if each.kind in ("kill", "stop") and (each.leader in each.members or hits_quorum(plan, each))]
     silences = [each.at_s for each in outcome.injections if each.kind in (*SILENCES, "lag") and each.leader in each.members]
-    if not outcome.elections or not silences:
+    if outcome.elections <= len(exits) or not silences:
         return False
 
     free_at_s = max(harm.at_s + 3 * harm.timeout_s, min(silences) + SYNC_LIMIT_S + harm.timeout_s + TICK_S)

@@ -30,6 +30,8 @@ AFTERMATH_S = 6
 RECOVERY_S = 45
 PREPARATION_S = 120
 PROBE_INTERVAL_S = 2
+# The default of maxSessionTimeout.
+DEFAULT_TIMEOUT_MAX_S = 40
 # Shorter absences and waits of a probe are not recorded.
 SILENCE_MIN_S = 1
 # If the test's own timers are later than this, once or on average, the machine adds trouble of its own. The run is then void.
@@ -217,12 +219,13 @@ async def run(plan: Plan, directory: Path, class_archive: str, oxkeeper: str = "
     # Only the plan may slow a disk, and not the runs beside this one.
     sandbox.mount_memory(directory / "data")
     network = Network(plan.members)
+    timeout_max_s = max(DEFAULT_TIMEOUT_MAX_S, *(client.timeout_s for client in plan.clients))
 
     async with AsyncEnsemble(
         directory,
         {n: program(n) for n in plan.members},
         observers=plan.members[plan.voters:],
-        settings={"preAllocSize": 1024},
+        settings={"preAllocSize": 1024, "maxSessionTimeout": 1000 * timeout_max_s},
         network=network,
         slow_disks=any("disk" in trouble.kind for trouble in plan.troubles),
         site=plan.site,
