@@ -36,6 +36,8 @@ SCALES = {
     "failed": Scale(4, "clients that got an error"),
     "late-probe": Scale(4, "members that left ruok unanswered for over 3 s", 3),
     "wait": Scale(5, "clients that waited over 2 s", 2),
+    # When a narrow link recovers, TCP's window stays small for 0 to 5 s, depending on when the last packet was lost.
+    "catch-up": Scale(5, "members that took over 5 s to catch up", 5),
 }
 
 

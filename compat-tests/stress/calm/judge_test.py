@@ -156,6 +156,11 @@ class JudgeTest(unittest.TestCase):
         self.assertFalse(untraded(PLAN, outcome(Harm("wait", "a", 2, 6)), java))
         self.assertTrue(untraded(PLAN, outcome(Harm("wait", "a", 2, 8)), java))
 
+    def test_a_member_may_catch_up_later_only_by_the_spread_of_tcp(self) -> None:
+        java = Harm("catch-up", "member 4", 64, 8, member=4)
+        self.assertFalse(untraded(PLAN, outcome(replace(java, seconds=13.7)), [outcome(java)]))
+        self.assertTrue(untraded(PLAN, outcome(replace(java, seconds=16)), [outcome(java)]))
+
     def test_a_difference_must_repeat_unless_a_write_is_lost(self) -> None:
         lost = outcome(replace(CLOSED, kind="lost-write"))
         self.assertFalse(repeated(PLAN, [outcome(CLOSED), outcome(), outcome()], [outcome()]))

@@ -81,9 +81,12 @@ class Trial:
                 tasks = [group.create_task(job) for job in jobs]
 
                 await asyncio.gather(*(injector.run(self.began) for injector in self.injectors))
+                catch_ups = [group.create_task(self._catch_up(member)) for member in self._members_with_backlog()]
                 await asyncio.sleep(AFTERMATH_S)
+                harms = [await task for task in catch_ups]
+
                 await self._await_dead_locks()
-                harms = await self._check_recovery()
+                harms += await self._check_recovery()
 
                 for task in tasks:
                     task.cancel()
@@ -162,6 +165,25 @@ class Trial:
                 if (seconds := monotonic() - at) > SILENCE_MIN_S:
                     self.late_probes.append(Harm("late-probe", f"ruok@{member}", at - self.began, seconds, member))
             await asyncio.sleep(PROBE_INTERVAL_S)
+
+    def _members_with_backlog(self) -> set[int]:
+        """Observers and Java members can fall behind without a limit. An Oxkeeper follower leaves, and synchronizes again."""
+        behind = {member for trouble in self.plan.troubles if trouble.kind == "falling-behind" for member in trouble.members}
+        return {member for member in behind if member > self.plan.voters or member in self.plan.java_members}
+
+    async def _catch_up(self, member: int) -> Harm:
+        """Times the backlog as a whole. The requests of `_check_recovery` would wait for an arbitrary rest of it."""
+        at = monotonic()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(RECOVERY_S):
+                await self._write_through(member)
+        return Harm("catch-up", f"member {member}", at - self.began, monotonic() - at, member)
+
+    async def _write_through(self, member: int) -> None:
+        while True:
+            with suppress(ConnectionError, ZkError):
+                return await self.rivals[member].set("/writes", b"")
+            await asyncio.sleep(INTERVAL_S)
 
     async def _await_dead_locks(self) -> None:
         """Waits for longer than any trade allows."""
