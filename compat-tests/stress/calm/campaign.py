@@ -1,8 +1,7 @@
 """Runs the same plans on Oxkeeper and on Apache ZooKeeper, and reports where Oxkeeper does more harm. Needs root.
 
 A plan fails if two of three runs on Oxkeeper show a harm that neither run on Java shows, and that is not a listed trade.
-One run is enough if it loses a write or gives a lock two owners. A plan whose only such harms are a known fault is an
-expected failure: it prints XFAIL with the reason, and counts as skipped.
+One run is enough if it loses a write or gives a lock two owners.
 """
 
 import argparse
@@ -21,7 +20,6 @@ from harness import network, programs
 
 from . import judge
 from .draw import MAIN_TROUBLES, draw
-from .expected import expected_failure_for
 from .outcome import Harm, Outcome
 from .plan import KINDS, Plan
 from .results import Results, TrialError
@@ -40,19 +38,7 @@ class Comparison:
 
     @property
     def unrepeated(self) -> set[str]:
-        return {harm.kind for run in self.ours for harm in judge.unexpected(self.plan, run, self.java)} - self.worse.keys()
-
-    @property
-    def expected(self) -> dict[str, Harm]:
-        """The reason of each expected failure that a run has shown, with one of its harms."""
-        harms = [harm for run in self.ours for harm in judge.untraded(self.plan, run, self.java)]
-        return {failure.reason: harm for harm in harms if (failure := expected_failure_for(self.plan, harm))}
-
-    @property
-    def result(self) -> str:
-        if self.worse:
-            return "FAIL"
-        return "XFAIL" if self.expected else "PASS"
+        return {harm.kind for run in self.ours for harm in judge.untraded(self.plan, run, self.java)} - self.worse.keys()
 
     @property
     def trades(self) -> set[str]:
@@ -103,10 +89,9 @@ def verdict(title: str, comparison: Comparison) -> str:
     if not comparison.ours:
         return f"RAN {title}"
 
-    lines = [f"{comparison.result} {title}"]
+    lines = [f"{'FAIL' if comparison.worse else 'PASS'} {title}"]
     for kind, harms in comparison.worse.items():
         lines.append(f"{kind}: {len({harm.subject for harm in harms})} worse than on Java, such as {harms[0]}")
-    lines += [f"expected failure: {reason}, such as {harm}" for reason, harm in comparison.expected.items()]
     lines += [f"trade: {text}" for text in sorted(comparison.trades)]
     lines += [f"not repeated: {kind}" for kind in sorted(comparison.unrepeated)]
     return "\n    ".join(lines)
@@ -162,9 +147,9 @@ async def campaign(options: argparse.Namespace, plans: dict[str, Plan]) -> int:
     if comparisons:
         print_totals(comparisons)
 
-    counts = Counter(each.result for each in comparisons)
-    failed = len(plans) - counts["PASS"] - counts["XFAIL"]
-    print(f"\n{counts['PASS']} passed, {failed} failed, {counts['XFAIL']} skipped")
+    passed = sum(not each.worse for each in comparisons)
+    failed = len(plans) - passed
+    print(f"\n{passed} passed, {failed} failed, 0 skipped")
     return int(failed > 0)
 
 

@@ -1,6 +1,5 @@
 """Runs the campaign beside Java on the stored plans, on two seeds that show trades, and on CALM_PLANS seeds from CALM_FROM."""
 
-import itertools
 import os
 import re
 import subprocess
@@ -9,9 +8,6 @@ from pathlib import Path
 
 import pytest
 from harness import network, programs
-
-from .draw import draw
-from .expected import EXPECTED_FAILURES
 
 # On two cores, the campaign runs all plans of a batch at the same time.
 BATCH_PLANS = 7
@@ -32,21 +28,15 @@ def seed_batch(seeds: list[int]) -> object:
     return batch(name, len(seeds), "--seed", str(seeds[0]), "--plans", str(len(seeds)))
 
 
-def has_expected_failure(seed: int) -> bool:
-    return any(failure.plan == draw(seed) for failure in EXPECTED_FAILURES)
-
-
 def batches() -> Iterator[object]:
     yield batch("stored", len(list(STORED_PLANS.glob("*.toml"))), "--plan", str(STORED_PLANS))
     yield seed_batch(TRADE_SEEDS)
 
     first = int(os.environ.get("CALM_FROM") or 0)
     count = int(os.environ.get("CALM_PLANS") or 26)
-    # An expected failure must not hide that the plans beside it have passed.
-    for _, group in itertools.groupby(range(first, first + count), has_expected_failure):
-        seeds = list(group)
-        for start in range(0, len(seeds), BATCH_PLANS):
-            yield seed_batch(seeds[start:start + BATCH_PLANS])
+    seeds = list(range(first, first + count))
+    for start in range(0, count, BATCH_PLANS):
+        yield seed_batch(seeds[start:start + BATCH_PLANS])
 
 
 @pytest.mark.parametrize("arguments", list(batches()))
@@ -59,6 +49,3 @@ def test_no_worse_than_java(arguments: tuple[str, ...]) -> None:
 
     failures = re.findall(r"^FAIL (.*)", campaign.stdout, re.MULTILINE)
     assert campaign.returncode == 0, "; ".join(failures) or "the campaign did not finish"
-
-    if reasons := re.findall(r"^ +expected failure: (.*)", campaign.stdout, re.MULTILINE):
-        pytest.xfail("; ".join(reasons))

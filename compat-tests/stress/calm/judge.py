@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from .expected import expected_failure_for
 from .outcome import Harm, Outcome
 from .plan import Plan
 from .trades import hold_max_s, trade_for
@@ -106,13 +105,9 @@ def untraded(plan: Plan, ours: Outcome, java: Sequence[Outcome]) -> list[Harm]:
     return excess(plan, replace(ours, harms=[harm for harm in ours.harms if not trade_for(plan, ours, harm)]), java)
 
 
-def unexpected(plan: Plan, ours: Outcome, java: Sequence[Outcome]) -> list[Harm]:
-    return [harm for harm in untraded(plan, ours, java) if not expected_failure_for(plan, harm)]
-
-
 def repeated(plan: Plan, ours: Sequence[Outcome], java: Sequence[Outcome]) -> dict[str, list[Harm]]:
-    """Returns the unexpected harms of the kinds that two runs have shown, worst first. For a harm of rank 1, one run is enough."""
-    runs = [unexpected(plan, outcome, java) for outcome in ours]
+    """Returns the untraded harms of the kinds that two runs have shown, worst first. For a harm of rank 1, one run is enough."""
+    runs = [untraded(plan, outcome, java) for outcome in ours]
     found = {}
     for kind, scale in SCALES.items():
         showing = [harms for run in runs if (harms := [harm for harm in run if harm.kind == kind])]

@@ -6,7 +6,6 @@ from pathlib import Path
 
 from harness.site import Site
 
-from .campaign import Comparison, verdict
 from .draw import MAIN_TROUBLES, draw
 from .judge import repeated, untraded
 from .outcome import Absence, Harm, Injection, Outcome
@@ -301,38 +300,3 @@ class LeavingFollowerTest(unittest.TestCase):
         ]
         for harm in others:
             self.assertFalse(passes_with(self.plan, self.ours, harm), harm)
-
-
-class ExpectedFailureTest(unittest.TestCase):
-    """The link of the observer, member 4, recovers at 64 s."""
-
-    plan = draw(14)
-    wait = Harm("wait", "a", at_s=70, seconds=13, member=4, timeout_s=10)
-
-    def compare(self, plan: Plan, *harms: Harm) -> Comparison:
-        return Comparison(plan, [outcome()], [outcome(*harms)] * 2)
-
-    def test_the_slow_observer_is_reported_with_its_reason(self) -> None:
-        self.assertRegex(verdict("14", self.compare(self.plan, self.wait)), "^XFAIL 14\n +expected failure: an observer .* for 13.0 s")
-
-    def test_a_waiting_client_may_reach_its_read_timeout(self) -> None:
-        timed_out = replace(self.wait, kind="closed", at_s=77, seconds=0, detail="read timeout")
-        self.assertEqual(self.compare(self.plan, timed_out).result, "XFAIL")
-        self.assertEqual(self.compare(self.plan, replace(timed_out, at_s=60)).result, "FAIL")
-
-    def test_the_plan_passes_without_it(self) -> None:
-        self.assertEqual(self.compare(self.plan).result, "PASS")
-
-    def test_it_fails_in_another_plan(self) -> None:
-        self.assertEqual(self.compare(replace(self.plan, round_trip_ms=80), self.wait).result, "FAIL")
-
-    def test_any_other_difference_fails(self) -> None:
-        others = [
-            replace(self.wait, member=1),
-            replace(self.wait, at_s=60),
-            replace(self.wait, seconds=20),
-            replace(self.wait, kind="closed", detail="closed by the server"),
-            replace(self.wait, kind="expired"),
-        ]
-        for harm in others:
-            self.assertEqual(self.compare(self.plan, self.wait, harm).result, "FAIL", harm)
