@@ -19,8 +19,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[used]
 static ALLOCATOR_OPTIONS: &u8 = &ALLOCATOR_OPTION_TEXT.to_bytes_with_nul()[0];
 
-/// With transparent huge pages, the kernel refills each 2 MB region that still holds one znode. The memory budget would
-/// count those pages, and refuse writes to an almost empty tree. On other systems, jemalloc rejects that option.
+/// With transparent huge pages, the kernel refills each 2 MB region that still holds one znode. Freed memory would
+/// thus become resident again. On other systems, jemalloc rejects that option.
 const ALLOCATOR_OPTION_TEXT: &CStr = if cfg!(target_os = "linux") {
     c"narenas:4,max_background_threads:1,thp:never"
 } else {

@@ -107,7 +107,7 @@ methods {
     enforce_quota: bool = Key::prop("enforceQuota", Truth, "false", Now),
         "Reject writes that exceed a hard quota.";
     memory_budget_mb: i64 = Key::prop("memoryBudgetInMb", IntOrDefault, "0", Now),
-        "Process memory in MB above which writes that add data are rejected with QuotaExceeded; 0 means unlimited.";
+        "Allocated memory in MB above which writes that add data are rejected with QuotaExceeded; 0 means unlimited.";
     disk_budget_mb: i64 = Key::prop("diskBudgetInMb", IntOrDefault, "0", Now),
         "Total size of snapshots and logs in MB above which writes that add data are rejected; 0 means unlimited.";
     disk_reserve_mb: i64 = Key::prop("diskReserveInMb", IntOrDefault, "0", Now),

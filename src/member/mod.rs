@@ -172,6 +172,11 @@ impl Member {
         self.barrier.is_outstanding()
     }
 
+    /// The size of the applied transactions that stay in memory for DIFF syncs.
+    pub(crate) fn retained_bytes(&self) -> usize {
+        self.role.history().retained_bytes()
+    }
+
     /// Whether the driver may read more packets from its quorum connections.
     pub fn wants_packets(&self) -> bool {
         !self.is_blocked() && self.role.wants_packets(&self.settings)

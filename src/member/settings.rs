@@ -10,8 +10,8 @@ use crate::telemetry::metrics::Provider;
 
 /// The least time without a leader before read-only clients are served (`QuorumPeer.run`).
 const READ_ONLY_AFTER_MS: i64 = 2_000;
-/// Transactions that are retained for learners take at most this fraction of `memoryBudgetInMb`, because deleting
-/// nodes does not free them.
+/// Transactions that are retained for learners take at most this fraction of `memoryBudgetInMb`, because they come
+/// on top of that budget.
 const HISTORY_BUDGET_DIVISOR: usize = 8;
 
 /// The times of heartbeats and of failure detection.

@@ -1,11 +1,55 @@
 //! Control of the allocator. It has no effect in a program that embeds the server and uses another one.
 
-use std::sync::Mutex;
+use std::hint::black_box;
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
-use tikv_jemalloc_ctl::{Access, Name, arenas, background_thread};
+use tikv_jemalloc_ctl::{Access, Name, arenas, background_thread, epoch, stats, thread};
 
 /// The time over which jemalloc itself returns freed pages.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The allocator's own accounts. Unlike resident memory, they do not depend on how the kernel backs the pages.
+#[derive(Debug, Clone, Copy)]
+pub struct Heap {
+    /// All allocations, and the allocator's metadata.
+    pub used_bytes: u64,
+    /// The gaps in partly used pages. Only allocations of the same size class can fill them.
+    pub gap_bytes: u64,
+}
+
+impl Heap {
+    /// `None` if the program uses another allocator.
+    pub fn measure() -> Option<Heap> {
+        static IS_GLOBAL: LazyLock<bool> = LazyLock::new(is_global_allocator);
+        if !*IS_GLOBAL {
+            return None;
+        }
+
+        epoch::advance().ok()?;
+        let allocated = stats::allocated::read().ok()? as u64;
+        let metadata = stats::metadata::read().ok()? as u64;
+        let active = stats::active::read().ok()? as u64;
+        Some(Heap { used_bytes: allocated + metadata, gap_bytes: active.saturating_sub(allocated) })
+    }
+}
+
+#[expect(unsafe_code)]
+fn is_global_allocator() -> bool {
+    let Ok(counter) = thread::allocatedp::read() else { return false };
+    // SAFETY: jemalloc's data of this thread is live, because this is not called from a thread-local destructor.
+    let allocated = || unsafe { black_box(counter).get() };
+
+    let before = allocated();
+    drop(black_box(Box::new(0_u8)));
+    allocated() != before
+}
+
+/// Makes the calling thread's allocations fill the oldest pages. Its cache would hand out what it has just freed.
+#[expect(unsafe_code)]
+pub fn bypass_thread_cache() {
+    // SAFETY: this is not called from a thread-local destructor or from inside the allocator.
+    let _ = unsafe { thread::tcache_enabled::write(false) };
+}
 
 /// Keeps returning freed memory to the kernel. By itself, jemalloc does so only during allocations.
 pub fn keep_releasing_freed() {

@@ -89,6 +89,11 @@ impl History {
         self.awaited_max = self.awaited_max.min(bytes);
     }
 
+    /// The size of the applied transactions in memory.
+    pub(crate) fn retained_bytes(&self) -> usize {
+        self.recent_bytes
+    }
+
     /// Lets committed transactions be applied before they are in this server's log, within [`LAG_MAX`].
     pub(crate) fn set_applies_ahead(&mut self, is_allowed: bool) {
         self.applies_ahead = is_allowed;

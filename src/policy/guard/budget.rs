@@ -1,13 +1,17 @@
 //! Memory and disk budgets. While one is exceeded, writes that add data are rejected with QuotaExceeded, which no
 //! client library retries automatically. Reads, deletes and closeSession still succeed, so that clients can free space.
-//! Writes are accepted again once the usage is a margin below the limit. The margin keeps a server near its limit from
-//! flapping.
+//! Writes are accepted again once the usage is a margin below the limit, or has been within the limit for a while. That
+//! keeps a server near its limit from flapping.
 
 use crate::wire::jute::{Decode, DecodeError, Reader};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::keeper::CheckStatRequest;
 use crate::wire::proto::records::{CreateRequest, CreateTtlRequest, MultiHeader, PathVersionRequest, SetDataRequest};
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+
+/// After so many measurements in a row within its limit, a shortage ends without the margin. The usage before the
+/// shortage may have been inside the margin already.
+const MARGIN_MEASUREMENTS_MAX: u8 = 20;
 
 /// The configured limits. 0 disables a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -74,6 +78,8 @@ pub struct Budget {
     /// The fields of [`Budgets`]. They order no other memory.
     limits: [AtomicU64; 3],
     short: AtomicU8,
+    /// For each shortage, the measurements in a row that were within the limit. They order no other memory.
+    within_limit: [AtomicU8; 3],
 }
 
 impl Budget {
@@ -112,7 +118,9 @@ impl Budget {
         let before = self.short.load(Ordering::Relaxed);
         let mut after = 0;
         for shortage in Shortage::ALL {
-            if self.is_short(shortage, usage, before & shortage.bit() != 0) {
+            let is_settled = self.count_within_limit(shortage, usage) >= MARGIN_MEASUREMENTS_MAX;
+            let needs_margin = before & shortage.bit() != 0 && !is_settled;
+            if self.is_short(shortage, usage, needs_margin) {
                 after |= shortage.bit();
             }
         }
@@ -121,14 +129,23 @@ impl Budget {
         (which(after & !before), which(before & !after))
     }
 
-    /// A shortage that `already` exists ends only when the usage is within the limit by a margin of 5 %.
-    fn is_short(&self, shortage: Shortage, usage: &Usage, already: bool) -> bool {
+    fn count_within_limit(&self, shortage: Shortage, usage: &Usage) -> u8 {
+        let counter = &self.within_limit[shortage as usize];
+        let is_short = self.is_short(shortage, usage, false);
+        let count = if is_short { 0 } else { counter.load(Ordering::Relaxed).saturating_add(1) };
+        counter.store(count, Ordering::Relaxed);
+        count
+    }
+
+    /// The margin is 5 % of the limit.
+    fn is_short(&self, shortage: Shortage, usage: &Usage, needs_margin: bool) -> bool {
         let Budgets { memory, disk, reserve } = self.limits();
-        let above = |used: u64, limit: u64| limit > 0 && used > if already { limit - limit / 20 } else { limit };
+        let margin = |limit: u64| if needs_margin { limit / 20 } else { 0 };
+        let above = |used: u64, limit: u64| limit > 0 && used > limit - margin(limit);
         match shortage {
             Shortage::Memory => above(usage.memory, memory),
             Shortage::Disk => above(usage.disk, disk),
-            Shortage::Reserve => usage.free < if already { reserve.saturating_add(reserve / 20) } else { reserve },
+            Shortage::Reserve => usage.free < reserve.saturating_add(margin(reserve)),
         }
     }
 
@@ -226,6 +243,17 @@ mod tests {
         assert!(budget.refuses(OpCode::CREATE, &[], 0));
         assert_eq!(memory(95), (vec![], vec![Shortage::Memory]));
         assert!(!budget.refuses(OpCode::CREATE, &[], 0));
+    }
+
+    #[test]
+    fn a_shortage_ends_inside_the_margin_if_the_usage_stays_there() {
+        let budget = Budget::new(Budgets { memory: 100 * MB, disk: 0, reserve: 0 });
+        let ends = |memory| !budget.measured(&Usage { memory: memory * MB, ..Usage::default() }).1.is_empty();
+        for _ in 0..2 {
+            assert!(!ends(101));
+            assert!((1..MARGIN_MEASUREMENTS_MAX).all(|_| !ends(99)));
+        }
+        assert!(ends(99));
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! Measures memory and disk usage for the budgets, and holds the rate limiter of each identity. `policy::guard` makes
 //! the decisions.
 
+use super::compaction::Compaction;
 use crate::config::Config;
 use crate::disk::procedures::free_superseded;
 use crate::disk::{Dirs, Disk, RealDisk};
+use crate::member::Member;
 use crate::os::clock::Clock;
+use crate::os::memory::Heap;
 use crate::os::platform;
 use crate::policy::guard::{Budget, Budgets, ClientRates, Rate, Rates, Shortage, Usage};
 use crate::server::driver::Driver;
@@ -15,7 +18,6 @@ use crate::state::tree::Tree;
 use hashbrown::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tikv_jemalloc_ctl::{epoch, stats};
 
 /// The time between two measurements. Clients can exceed a budget by as much as they write in this time.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -28,8 +30,10 @@ pub fn start(config: &Config, dirs: &Dirs, driver: Arc<Driver>) -> Result<Arc<Bu
 
     disk_thread("budgets".into(), move || {
         let driver = &meter.driver;
+        let mut compaction = Compaction::default();
         while driver.group.wait_for(|| driver.budget.is_limited()) && sleep(INTERVAL) && !driver.status().is_stopping {
             meter.measure();
+            compaction.advance(driver);
         }
     })?;
     Ok(driver.budget.clone())
@@ -73,15 +77,23 @@ impl Meter {
         }
     }
 
-    fn measure(&self) -> Latest {
-        let vacant = self.driver.tree.read(Tree::free_bytes) as u64;
-        let mut latest = locked(&self.latest);
-        *latest = latest.measure(&self.dirs, vacant, self.driver.budget.limits().disk > 0);
+    /// The memory that no delete can free: the tree's free slots, and the transactions that are kept for DIFF syncs.
+    /// It does not count, or a shortage could outlast its cause.
+    fn exempt_bytes(&self) -> u64 {
+        let free_slots = self.driver.tree.read(Tree::free_bytes);
+        let transactions = self.driver.member(Member::retained_bytes);
+        (free_slots + transactions) as u64
+    }
 
-        // The cache gives way before a write is refused. A shortage ends only 5 % below the budget.
+    fn measure(&self) -> Latest {
+        let exempt = self.exempt_bytes();
+        let mut latest = locked(&self.latest);
+        *latest = latest.measure(&self.dirs, exempt, self.driver.budget.limits().disk > 0);
+
+        // The cache gives way before a write is refused. It does so early enough to end a shortage at once.
         let is_near = self.driver.budget.memory().is_some_and(|bytes| latest.memory > Some(bytes - bytes / 20));
         if is_near && self.driver.common.listings.clear() > 0 {
-            *latest = latest.measure(&self.dirs, vacant, false);
+            *latest = latest.measure(&self.dirs, exempt, false);
         }
 
         // The directories may belong to the next server by now.
@@ -103,8 +115,7 @@ impl Part for Meter {
     fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
         let limits = budgets(&reload.config);
         if limits != budgets(&reload.before) {
-            let vacant = self.driver.tree.read(Tree::free_bytes) as u64;
-            let usage = Latest::default().measure(&self.dirs, vacant, limits.disk > 0).usage();
+            let usage = Latest::default().measure(&self.dirs, self.exempt_bytes(), limits.disk > 0).usage();
             for shortage in Budget::new(limits).measured(&usage).0 {
                 reload
                     .report
@@ -128,15 +139,15 @@ struct Latest {
 }
 
 impl Latest {
-    /// Measures again, and keeps the previous value where that fails. `vacant` is the memory of the tree's free slots,
-    /// which counts as unused. File sizes are summed only for a disk budget (`has_files`), because there may be
-    /// thousands of files.
-    fn measure(self, dirs: &Dirs, vacant: u64, has_files: bool) -> Latest {
+    /// Measures again, and keeps the previous value where that fails. `exempt` is memory that counts as unused. File
+    /// sizes are summed only for a disk budget (`has_files`), because there may be thousands of files.
+    fn measure(self, dirs: &Dirs, exempt: u64, has_files: bool) -> Latest {
+        let memory = Heap::measure().map(|heap| heap.used_bytes).or_else(platform::resident_bytes);
         let sizes = if has_files { dirs.sizes(&RealDisk).ok() } else { None };
         let free = |dir| RealDisk.free_space(dir).ok();
         let free = free(&dirs.snapshots).zip(free(&dirs.logs)).map(|(one, other)| one.min(other));
         Latest {
-            memory: platform::resident_bytes().map(|bytes| bytes.saturating_sub(spare() + vacant)).or(self.memory),
+            memory: memory.map(|bytes| bytes.saturating_sub(exempt)).or(self.memory),
             disk: sizes.map(|sizes| sizes.snapshots + sizes.logs).or(self.disk),
             free: free.or(self.free),
         }
@@ -177,7 +188,10 @@ fn apply(budget: &Budget, dirs: &Dirs, latest: Latest) {
 
 fn advice(shortage: Shortage) -> &'static str {
     match shortage {
-        Shortage::Memory => "writes that add data are refused until nodes are deleted (memoryBudgetInMb)",
+        Shortage::Memory => {
+            "writes that add data are refused until nodes are deleted (memoryBudgetInMb; \
+             if the server has no data to spare, raise the budget and run `oxkeeper reload`)"
+        }
         Shortage::Disk => {
             "writes that add data are refused until old snapshots and logs are purged (diskBudgetInMb; \
              the admin server's snapshot command writes a new snapshot, which lets a purge remove older files; \
@@ -185,17 +199,6 @@ fn advice(shortage: Shortage) -> &'static str {
         }
         Shortage::Reserve => "writes that add data are refused until the disk has more free space (diskReserveInMb)",
     }
-}
-
-/// Bytes of resident pages that the allocator keeps empty for reuse. If they counted as used, deleting znodes would not
-/// end a shortage on an otherwise idle server.
-fn spare() -> u64 {
-    let spare = || -> Option<usize> {
-        epoch::advance().ok()?;
-        let used = stats::active::read().ok()?.saturating_add(stats::metadata::read().ok()?);
-        Some(stats::resident::read().ok()?.saturating_sub(used))
-    };
-    spare().unwrap_or(0) as u64
 }
 
 /// The configured rate limits for identities, or `None` if there are none.
@@ -334,8 +337,10 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_memory() {
-        assert!(platform::resident_bytes() > Some(1 << 20));
+    fn with_another_allocator_the_resident_memory_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(Heap::measure().is_none());
+        assert!(Latest::default().measure(&Dirs::new(dir.path(), None), 0, false).memory > Some(1 << 20));
     }
 
     #[test]

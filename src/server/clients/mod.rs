@@ -3,6 +3,7 @@
 
 pub(super) mod budgets;
 mod client_port;
+mod compaction;
 mod over_limit;
 pub(super) mod reactor_thread;
 mod reload;

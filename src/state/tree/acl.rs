@@ -1,6 +1,7 @@
 //! Interned ACLs: each distinct list is stored once and reference-counted (`ReferenceCountedACLCache`). An id is reused
 //! only after the counter wraps, so a snapshot in progress can refer to ids while the tree changes.
 
+use super::reduced_capacity;
 use crate::security::auth::IndexedAcl;
 use crate::wire::proto::acl::{ALL, Acl, READ};
 use hashbrown::HashMap;
@@ -108,7 +109,15 @@ impl AclTable {
             let entry = self.lists.remove(&id).expect("just found");
             self.ids.remove(entry.acl.list());
             self.by_address.remove(&(entry.acl.list().as_ptr() as usize));
+            self.shrink();
         }
+    }
+
+    fn shrink(&mut self) {
+        let Some(capacity) = reduced_capacity(self.lists.len(), self.lists.capacity()) else { return };
+        self.lists.shrink_to(capacity);
+        self.ids.shrink_to(capacity);
+        self.by_address.shrink_to(capacity);
     }
 
     /// Removes a reference, but keeps the list until [`AclTable::purge_unused`].

@@ -10,6 +10,8 @@ const NULL_DATA: u8 = 0x80;
 const PACKED_NAME_BYTES_MAX: usize = 0x7f;
 /// The first child of a packed node makes it copy its data.
 const PACKED_DATA_BYTES_MAX: usize = 4096;
+/// Larger allocations have pages of their own.
+const SHARED_PAGE_BYTES_MAX: usize = 16 << 10;
 
 /// The name, the data and the children of a znode, in two words.
 #[derive(Debug)]
@@ -122,6 +124,20 @@ impl Content {
         &mut separate.children
     }
 
+    /// Moves the small allocations to new ones.
+    pub(super) fn reallocate(&mut self) {
+        match &mut self.0 {
+            Layout::Packed(packed) => *packed = Box::from(&**packed),
+            Layout::Separate(separate) => {
+                let is_small = |data: &[u8]| data.len() <= SHARED_PAGE_BYTES_MAX;
+                let data = separate.data.take().map(|data| if is_small(&data) { Box::from(&*data) } else { data });
+                let name = separate.name.as_str().into();
+                let children = std::mem::take(&mut separate.children);
+                self.0 = Layout::Separate(Box::new(Separate { name, data, children }));
+            }
+        }
+    }
+
     /// The allocation of a packed leaf.
     #[cfg(test)]
     pub(super) fn packed_mut(&mut self) -> Option<&mut [u8]> {
@@ -158,12 +174,14 @@ mod tests {
         for name in ["", "é", &"n".repeat(127), &"n".repeat(128)] {
             for (&first, &second) in values.iter().flat_map(|first| values.iter().map(move |second| (first, second))) {
                 let mut content = Content::new(name, first);
+                content.reallocate();
                 assert_eq!((content.name(), content.data()), (name, first));
                 content.set_data(second);
                 assert_eq!((content.name_bytes(), content.data()), (name.as_bytes(), second));
                 content.children_mut().ids.push(NodeId(7));
                 assert_eq!((content.name(), content.data()), (name, second));
                 content.set_data(first);
+                content.reallocate();
                 assert_eq!((content.data(), &content.children().unwrap().ids[..]), (first, &[NodeId(7)][..]));
             }
         }

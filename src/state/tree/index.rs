@@ -3,6 +3,7 @@
 //! The table is split into parts, so that a resize blocks requests only briefly.
 
 use super::node::{NodeId, Pages};
+use super::reduced_capacity;
 use foldhash::fast::{FixedState, RandomState};
 use hashbrown::HashTable;
 use std::hash::BuildHasher;
@@ -76,9 +77,14 @@ impl Index {
     }
 
     pub(super) fn remove(&mut self, hash: u32, id: NodeId) {
-        match self.parts[part(hash)].find_entry(spread(hash), |other| other.id == id) {
+        let part = &mut self.parts[part(hash)];
+        match part.find_entry(spread(hash), |other| other.id == id) {
             Ok(entry) => drop(entry.remove()),
             Err(_) => panic!("node {id:?} is not in the index"),
+        }
+
+        if let Some(capacity) = reduced_capacity(part.len(), part.capacity()) {
+            part.shrink_to(capacity, Entry::spread);
         }
     }
 }
@@ -112,6 +118,15 @@ fn is_path(pages: &Pages, id: NodeId, path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bounded_a_part_shrinks_with_its_entries() {
+        let mut index = Index::new();
+        (0..1000).for_each(|number| index.insert(number, NodeId(number)));
+        (1..1000).for_each(|number| index.remove(number, NodeId(number)));
+        assert_eq!(index.parts[0].len(), 1);
+        assert!(index.parts[0].allocation_size() < 2000);
+    }
 
     #[test]
     fn the_shares_of_the_parts_span_one_doubling() {

@@ -253,6 +253,12 @@ impl Tree {
         self.pages.free_bytes()
     }
 
+    /// Moves the names and data in a range of slots to new allocations, so that the allocator can free sparse pages.
+    /// Nothing else changes. Returns the next slot, or `None` at the end.
+    pub(crate) fn compact(&mut self, first_slot: usize, slots: usize) -> Option<usize> {
+        self.pages.compact(first_slot, slots)
+    }
+
     /// Ephemeral nodes of all sessions.
     pub fn ephemeral_count(&self) -> usize {
         self.ephemerals.values().map(HashSet::len).sum()
@@ -529,11 +535,11 @@ impl Tree {
         self.quotas.removed(&self.pages, id);
         match self.rules.owner(owner) {
             Owner::Nobody => {}
-            Owner::Container => drop(self.containers.remove(&id)),
-            Owner::Ttl(_) => drop(self.ttls.remove(&id)),
+            Owner::Container => remove_id(&mut self.containers, id),
+            Owner::Ttl(_) => remove_id(&mut self.ttls, id),
             Owner::Session(session) => {
                 if let Some(owned) = self.ephemerals.get_mut(&session) {
-                    owned.remove(&id);
+                    remove_id(owned, id);
                     if owned.is_empty() {
                         self.ephemerals.remove(&session);
                     }
@@ -566,6 +572,18 @@ impl Tree {
         let after = digest::with_stat(node.digest(), &stat_before, &node.stat);
         let before = node.replace_digest(after);
         self.sum_node(path, before, after);
+    }
+}
+
+/// The capacity to which a mostly empty table shrinks. Otherwise the memory budget would count deleted nodes for ever.
+fn reduced_capacity(len: usize, capacity: usize) -> Option<usize> {
+    (capacity > 64 + 4 * len).then_some(2 * len)
+}
+
+fn remove_id(ids: &mut HashSet<NodeId>, id: NodeId) {
+    ids.remove(&id);
+    if let Some(capacity) = reduced_capacity(ids.len(), ids.capacity()) {
+        ids.shrink_to(capacity);
     }
 }
 

@@ -247,8 +247,17 @@ impl Pages {
         self.live
     }
 
-    /// The memory in the slots of deleted nodes, which new nodes reuse.
+    /// The memory in the slots of deleted nodes, which new nodes reuse, and in the list of those slots.
     pub(super) fn free_bytes(&self) -> usize {
-        self.free.len() * size_of::<Node>()
+        self.free.len() * (size_of::<Node>() + size_of::<NodeId>())
+    }
+
+    /// See [`super::Tree::compact`].
+    pub(super) fn compact(&mut self, first_slot: usize, slots: usize) -> Option<usize> {
+        for slot in first_slot..first_slot + slots {
+            let node = self.pages.get_mut(slot >> PAGE_BITS)?.get_mut(slot & (PAGE_LEN - 1))?;
+            node.content.reallocate();
+        }
+        Some(first_slot + slots)
     }
 }

@@ -108,7 +108,23 @@ fn the_slot_of_a_deleted_node_is_reused() {
         apply(&mut tree, zxid, op, &txn);
         free.push(tree.free_bytes());
     }
-    assert_eq!(free, [0, 0, size_of::<Node>(), 0]);
+    assert_eq!(free, [0, 0, size_of::<Node>() + size_of::<NodeId>(), 0]);
+}
+
+#[test]
+fn bounded_the_tables_shrink_with_the_tree() {
+    let mut tree = tree();
+    let paths = Vec::from_iter((0..1000).map(|number| format!("/{number}")));
+    apply(&mut tree, 1, OpCode::CREATE_SESSION, &Txn::CreateSession { timeout_ms: 10 });
+    for (zxid, path) in (2..).zip(&paths) {
+        apply(&mut tree, zxid, OpCode::CREATE, &create_kind(path, b"", 1, CreateKind::Ephemeral));
+    }
+    for (zxid, path) in (2000..).zip(&paths[1..]) {
+        apply(&mut tree, zxid, OpCode::DELETE, &Txn::Delete { path: Some(path.as_str().into()) });
+    }
+
+    assert_eq!(tree.ephemeral_count(), 1);
+    assert!(tree.ephemerals.values().all(|owned| owned.capacity() < 100));
 }
 
 #[test]
