@@ -187,6 +187,7 @@ fn memory_runs_out(budget_mb: u64, size: usize) {
     let folder = tempfile::tempdir().unwrap();
     let more = format!("memoryBudgetInMb={budget_mb}\nforceSync=no\nsnapCount=1000000\nsnapSizeLimitInKb=0\n");
     let (process, address) = start_process(folder.path(), &more);
+    let empty_mb = resident_mb(&process);
     run(address, async |client, _events| {
         let data = vec![7; size];
         let mut made = 0;
@@ -199,7 +200,7 @@ fn memory_runs_out(budget_mb: u64, size: usize) {
         };
         assert_eq!(refused, ErrorCode::QUOTA_EXCEEDED);
         assert!(made > 20, "{made} nodes");
-        assert!(resident_mb(&process) < 2 * budget_mb, "{} MB", resident_mb(&process));
+        assert!(resident_mb(&process) < empty_mb + 2 * budget_mb, "{} MB", resident_mb(&process));
         assert_eq!(client.get_data("/0", false).await.unwrap().0.unwrap().len(), data.len(), "reads go on");
         for node in 0..made {
             client.delete(&format!("/{node}"), -1).await.unwrap();
