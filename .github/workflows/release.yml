@@ -60,6 +60,8 @@ jobs:
           rustup toolchain install stable --profile minimal
           cargo build --locked --release --features vendored-openssl --bin oxkeeper
           tar -czf "oxkeeper-$(scripts/version)-macos-aarch64.tar.gz" LICENSE THIRD-PARTY-NOTICES -C target/release oxkeeper
+      - name: Check the allocator
+        run: scripts/check-allocator target/release/oxkeeper
       - name: Start a server
         run: target/release/oxkeeper cli --server "$(target/release/oxkeeper test-server --parent $$ &)" create /started
       - uses: actions/upload-artifact@v6

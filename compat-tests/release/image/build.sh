@@ -55,6 +55,8 @@ if [ "$MODE" = compile ]; then
     [[ $said == "Apache ZooKeeper, version $ZK_VERSION"* ]] && pass image/compile "$said" || fail image/compile "$said"
 fi
 pass image/build "$(du -sm "$tree" | cut -f1) MB, $(du -sm "$tree/oxkeeper/bin/oxkeeper" | cut -f1) MB of it the program"
+said="$("$ROOT/scripts/check-allocator" chroot "$tree" /oxkeeper/bin/oxkeeper 2>&1)" &&
+    pass image/allocator || fail image/allocator "$said"
 # Manifests for the official image call these.
 chroot "$tree" sh -c 'test -x /docker-entrypoint.sh && command -v nc && command -v wget && command -v curl' >/dev/null && pass image/kin || fail image/kin "its programs are not there"
 # Any user of group 0 can write, as OpenShift has it.

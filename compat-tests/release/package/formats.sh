@@ -22,7 +22,7 @@ fi
 
 # check NAME ARCH ROOT: an unpacked package.
 check() {
-    local file program scripts
+    local file program scripts problem
     for file in grafana-dashboard.json prometheus-alerts.yml zoo_sample.cfg oxkeeper.service oxkeeper.1.gz oxkeeper-undelete.1.gz \
         _oxkeeper oxkeeper.fish install.md THIRD-PARTY-NOTICES; do
         [ -n "$(find "$3" -name $file -size +0)" ] || fail "formats/$1" "$file is missing"
@@ -31,9 +31,15 @@ check() {
     if [ "$2" != "$(uname -m)" ]; then
         printf '#!/bin/sh\nexec qemu-%s -L /usr/%s-linux-gnu %q "$@"\n' "$2" "$2" "$program" >"$3/emulated"
         chmod +x "$3/emulated"
-        OXKEEPER="$3/emulated" serves "$1" "$scripts"
+        program="$3/emulated"
+        OXKEEPER="$program" serves "$1" "$scripts"
     else
         PATH="$3/usr/bin:$PATH" serves "$1" "$scripts"
+    fi
+    if problem="$("$ROOT/scripts/check-allocator" "$program" 2>&1)"; then
+        pass "formats/allocator-$1"
+    else
+        fail "formats/allocator-$1" "$problem"
     fi
 }
 
