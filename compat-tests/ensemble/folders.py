@@ -240,7 +240,7 @@ def copy_is_cut_off(kinds, has_epoch):
         ensemble.leader()
         ensemble.kill(1)
         # The folder of that moment: what was there before, the copy, its two marks, and the epochs.
-        [copy] = map(os.path.basename, glob.glob(f"{data}/snapshot.*"))
+        copy = os.path.basename(max(glob.glob(f"{data}/snapshot.*"), key=os.path.getmtime))
         for name in [copy, "acceptedEpoch"] + ["currentEpoch"] * has_epoch:
             shutil.copy(f"{data}/{name}", f"{data}.before")
         shutil.rmtree(data)

@@ -1,4 +1,4 @@
-"""A member keeps its history through a SNAP sync. No kind of server that leads from its directory may send a DIFF across the gap."""
+"""A member keeps its history through a SNAP sync. Oxkeeper sends no DIFF across the gap, and names it before Java can."""
 
 import os
 import shutil
@@ -68,7 +68,8 @@ def leave_a_gap(ensemble: Ensemble, changes_epoch: bool) -> list[str]:
 
     ensemble.start(1)
     ensemble.leader()
-    assert old <= {file.name for file in ensemble.files(1).glob("history-*/*")}
+    assert old <= {file.name for file in ensemble.files(1).iterdir()}
+    assert all(file.is_file() for file in ensemble.files(1).iterdir())
 
     # The tools work before the member has logged anything.
     listed = subprocess.run([*programs.tool(), "history", "/", ensemble.files(1)], capture_output=True, text=True, check=False)
@@ -86,7 +87,7 @@ def lead_from_the_gap(ensemble: Ensemble, kind: str) -> None:
 @pytest.mark.java
 @pytest.mark.parametrize("changes_epoch", [pytest.param(False, marks=MORE_JAVA), True], ids=["same-epoch", "next-epoch"])
 @pytest.mark.parametrize(("source", "kind"), [
-    ("ox", "java"),
+    ("ox", "ox"),
     ("java", "ox"),
     pytest.param("ox", "release", marks=needs_of("release")),
     # The last release that does not know history-*.
@@ -97,7 +98,7 @@ def test_outdated_followers_get_the_right_tree(source: str, kind: str, changes_e
         paths = leave_a_gap(ensemble, changes_epoch)
         for n in OX3:
             ensemble.kill(n)
-        archived = sorted(ensemble.files(1).glob("history-*/*"))
+        logs = sorted(ensemble.files(1).glob("log.*"))
 
         lead_from_the_gap(ensemble, kind)
         for place in PLACES[1:]:
@@ -105,21 +106,32 @@ def test_outdated_followers_get_the_right_tree(source: str, kind: str, changes_e
             assert ensemble.leader(90) == 1
             check_everything(ensemble, paths)
             ensemble.kill(2)
-        assert all(file.exists() for file in archived)
+        assert all(file.exists() for file in logs)
 
 
 @pytest.mark.java
-def test_java_would_span_the_gap_if_the_logs_stayed_in_place() -> None:
+def test_the_check_names_the_gap_that_java_spans() -> None:
     with Ensemble(OX3) as ensemble:
         leave_a_gap(ensemble, changes_epoch=True)
         for n in OX3:
             ensemble.kill(n)
-        for log in list(ensemble.files(1).glob("history-*/log.*")):
-            log.rename(ensemble.files(1) / log.name)
+        command = [*programs.tool(), "check", "--for-java", "3.9", ensemble.config(1)]
+        checked = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert "could span a gap" in checked.stdout + checked.stderr, checked
 
         lead_from_the_gap(ensemble, "java")
         tree = ensemble.tree(3)
         assert "/after-0 " in tree and "/missed-0 " not in tree
+
+
+def test_a_new_leader_writes_a_snapshot() -> None:
+    with Ensemble(OX3) as ensemble:
+        ensemble.start_led_by_3()
+        write(ensemble, "before")
+        ensemble.kill(3)
+
+        files = ensemble.files(ensemble.leader())
+        wait_for(lambda: any(b"/before-2" in snapshot.read_bytes() for snapshot in files.glob("snapshot.*")))
 
 
 def test_a_backup_holds_one_tree() -> None:

@@ -304,6 +304,11 @@ impl Arbiter {
         self.lower_committed_if_due();
     }
 
+    /// Empty if the leader of this sync has sent none.
+    pub fn leaders_lineage(&self) -> Lineage {
+        self.sync.lineage.clone().unwrap_or_default()
+    }
+
     /// The leader's snapshot of `zxid` is about to be installed.
     pub fn prepare_for_snapshot(&mut self, zxid: Zxid) {
         if !self.settings.is_enabled {

@@ -24,6 +24,8 @@ pub(crate) use format::restore_placeholder;
 pub use format::snapshot_reader::{BadSnapshot, STREAM_END, SnapshotSummary, read_snapshot, read_stream};
 pub use format::snapshot_writer::{SnapshotWriter, WRITE_SNAPSHOT, encode_node, encode_tables};
 pub(crate) use format::torn_tail::{Flaw, Verdict, Writer};
+#[cfg(test)]
+pub(crate) use format::watermark::record_sync;
 pub(crate) use format::watermark::{WATERMARK, Watermark, lower_watermark};
 pub(crate) use fs::archive::Archive;
 pub use fs::directory_lock::FolderLock;

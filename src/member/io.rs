@@ -15,6 +15,7 @@ use crate::consensus::extension::Extension;
 use crate::consensus::zab::{LinkId, Packet, ServerId};
 use crate::disk::markers::{Committed, MemberState};
 use crate::disk::{EpochFile, Epochs};
+use crate::lineage::Lineage;
 use crate::reactor::messages::Delivery;
 use crate::reactor::{Common, Submission};
 use crate::state::engine::ConnectionKey;
@@ -141,6 +142,8 @@ pub enum Output {
     /// Records what is committed, in order with the jobs that are not barriers. Only a shutdown waits for it, and a
     /// later one may replace it.
     SaveCommitted(Committed),
+    /// Begins a snapshot in the background, unless the last transaction has one. Nothing waits for it.
+    TakeSnapshot,
     /// This reactor has deliveries.
     Wake(u16),
     /// The status has changed.
@@ -219,8 +222,9 @@ pub enum Job {
     /// Answer: [`Done::Received`], or [`Done::Reloaded`] with a failure. After `Received`, no snapshot may begin
     /// until the [`Job::InstallSnapshot`] or [`Job::Reload`] that follows is done.
     ReceiveSnapshot { link: LinkId, zxid: Zxid },
-    /// Writes the received tree, which is now the shared one, and archives the older files. Answer: [`Done::Installed`].
-    InstallSnapshot(Zxid),
+    /// Writes the received tree, which is now the shared one, and ends the older history. The leader's lineage shows
+    /// which of its transactions were never committed. Answer: [`Done::Installed`].
+    InstallSnapshot(Zxid, Box<Lineage>),
     /// Loads the files again, because the received tree is refused. Answer: [`Done::Reloaded`].
     Reload,
     /// Waits for a running snapshot, drops the tree and builds it from the files, which end at this transaction. No

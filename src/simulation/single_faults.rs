@@ -70,7 +70,7 @@ impl Run {
 
         // The next epoch may have to wait for a snapshot to be sent and written.
         let mut size = self.world.plan.size;
-        let sync_ms = size.tree_ms() + size.job_ms(&Job::InstallSnapshot(Zxid::ZERO));
+        let sync_ms = size.tree_ms() + size.job_ms(&Job::InstallSnapshot(Zxid::ZERO, Box::default()));
         self.run_for(FAULT_MS + if self.world.plan.settings.force_snapshot_sync { sync_ms } else { 0 });
         if self.world.history.newest_epoch() == epoch {
             self.world.fail(leader, format_args!("SICK-1: still leads after {FAULT_MS} ms of silence of kind {how}"));

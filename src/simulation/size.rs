@@ -37,7 +37,7 @@ impl Size {
     pub fn job_ms(&mut self, job: &Job) -> i64 {
         match job {
             Job::Reload | Job::RebuildTree(_) | Job::Truncate(..) | Job::SaveRestored => self.tree_ms(),
-            Job::InstallSnapshot(_) => self.tree_ms() + self.set_files_aside(),
+            Job::InstallSnapshot(..) => self.tree_ms() + self.set_files_aside(),
             Job::SetDataAside { .. } => self.set_files_aside(),
             _ => 0,
         }

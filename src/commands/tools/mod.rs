@@ -36,7 +36,7 @@ use clap::{Parser, Subcommand};
 
 use crate::config::Properties;
 use crate::disk::markers::{Record, STATE_COPY};
-use crate::disk::{Dirs, Disk, LogName, Privacy, RealDisk, SnapshotName, WATERMARK};
+use crate::disk::{Dirs, Disk, LogName, Privacy, RealDisk, SnapshotName, WATERMARK, Watermark};
 use crate::wire::proto::Zxid;
 
 use crate::state::tree::OwnerRules;
@@ -194,7 +194,8 @@ fn refuse_without_log(named: &Path, dirs: &Dirs, log_dir: Option<&Path>, option:
 fn awaits_first_log(dirs: &Dirs) -> bool {
     let record = Record::read(&RealDisk, dirs);
     let has = |name| dirs.logs.join(name).is_file();
-    record.markers.state.is_some() && record.files.log_dir.is_none() && has(STATE_COPY) && !has(WATERMARK)
+    let has_synced = !has(WATERMARK) || Watermark::read(&RealDisk, dirs).syncs().next().is_some();
+    record.markers.state.is_some() && record.files.log_dir.is_none() && has(STATE_COPY) && has_synced
 }
 
 fn holds_data(dir: &Path) -> Result<bool, Failure> {

@@ -31,9 +31,10 @@ use crate::wire::proto::Zxid;
 pub(crate) const WATERMARK: &str = "durableZxid";
 /// A tag of four letters, two numbers of 16 hex digits, a CRC-32 of 8 hex digits, separators and a newline.
 const LINE: usize = 48;
-/// The most epoch changes that the file records; older ones are dropped. With the five other lines, the file has at
+/// The most epoch changes and syncs that the file records; older ones are dropped. With the five other lines, the file has at
 /// most 68 lines, which is all that a reader loads.
 const LINKS_MAX: usize = 63;
+const FILE_BYTES_MAX: usize = (Line::Link as usize + LINKS_MAX) * LINE;
 /// The second number of the `file` line for a log that was synced at each commit, and has been closed.
 const CLOSED: i64 = 3;
 /// Stands for an epoch file that does not exist.
@@ -115,7 +116,8 @@ pub(crate) struct Watermark {
     /// The snapshot that Oxkeeper completed last.
     snapshot: Option<Zxid>,
     /// The first transaction of an epoch, and the transaction before it. The counter restarts in each epoch, so without
-    /// this pair recovery could not detect that the end of the earlier epoch is missing.
+    /// this pair recovery could not detect that the end of the earlier epoch is missing. A pair of
+    /// consecutive zxids records a SNAP sync instead: see [`record_sync`].
     links: Vec<(Zxid, Zxid)>,
     origin: Origin,
 }
@@ -181,8 +183,7 @@ impl Watermark {
     }
 
     fn read_with<D: Disk>(disk: &D, dirs: &Dirs, origin_of: impl FnOnce((i64, i64), bool) -> Origin) -> Self {
-        let max = (Line::Link as usize + LINKS_MAX) * LINE;
-        let Ok(bytes) = read_small(disk, &path_in(dirs), max) else { return Watermark::default() };
+        let Ok(bytes) = read_small(disk, &path_in(dirs), FILE_BYTES_MAX) else { return Watermark::default() };
         let get = |line: Line| line.decode(bytes.chunks(LINE).nth(line as usize)?);
         let links = bytes.chunks(LINE).filter_map(|line| Line::Link.decode(line));
         let (accepted, current) = epochs(disk, dirs);
@@ -200,7 +201,19 @@ impl Watermark {
     /// The last durable transaction, if it is later than `last`, where the logs end. `time_ms` is the latest timestamp
     /// in the logs; if it is later than the watermark's, the watermark is out of date and the result is `None`.
     pub(crate) fn missing_after(&self, last: Zxid, time_ms: i64) -> Option<Zxid> {
-        self.last.filter(|durable| last < durable.zxid && time_ms <= durable.time_ms).map(|durable| durable.zxid)
+        let logged = self.last.filter(|durable| last < durable.zxid && time_ms <= durable.time_ms);
+        logged.map(|durable| durable.zxid).max(self.syncs().filter(|synced| last < *synced).max())
+    }
+
+    /// The last transaction in the snapshot of each recorded SNAP sync, oldest first. The logs before it end in a gap,
+    /// unless they have that transaction.
+    pub(crate) fn syncs(&self) -> impl Iterator<Item = Zxid> {
+        self.links.iter().filter_map(|link| synced_up_to(*link))
+    }
+
+    /// The latest of [`Watermark::syncs`] that logs lack if they go from `after` to `zxid`.
+    pub(crate) fn sync_between(&self, after: Zxid, zxid: Zxid) -> Option<Zxid> {
+        self.syncs().filter(|synced| after < *synced && *synced < zxid).max()
     }
 
     /// The latest timestamp of a history that ends at `last`.
@@ -233,7 +246,8 @@ impl Watermark {
 
     /// Whether `zxid` directly follows `after`: as the next of its epoch, or as the first of a later one.
     pub(crate) fn follows(&self, after: Zxid, zxid: Zxid) -> bool {
-        let is_gap = || self.links.iter().any(|(first, before)| *first == zxid && after < *before);
+        let lacks_end = || self.links.iter().any(|(first, before)| *first == zxid && after < *before);
+        let is_gap = || lacks_end() || self.sync_between(after, zxid).is_some();
         zxid == after.next() || (zxid.epoch() > after.epoch() && zxid.counter() <= 1 && !is_gap())
     }
 
@@ -275,7 +289,7 @@ impl Watermark {
         let kept = self.last.filter(|durable| durable.zxid <= last);
         let time_ms = kept.map_or(time_ms, |durable| durable.time_ms.max(time_ms));
         self.last = if is_logged { Some(Durable { zxid: last, time_ms }) } else { kept };
-        self.links.retain(|(first, _)| *first <= last);
+        self.links.retain(|link| reach_of(*link) <= last);
         (self.log, self.origin) = (None, Origin::Original);
         let write = || self.write(disk, dirs).inspect_err(|error| warn(dirs, error));
         if self != Watermark::default() && (write().is_ok() || was_read) { Ok(()) } else { forget(disk, dirs) }
@@ -319,7 +333,7 @@ impl<F: DiskFile> OpenWatermark<F> {
     pub fn begin_log<D: Disk<File = F>>(disk: &D, dirs: &Dirs, first: Zxid, force_sync: bool) -> Option<Self> {
         let mut watermark = Watermark::read_with(disk, dirs, |_, _| Origin::Original);
         watermark.log = Some((first, force_sync));
-        watermark.links.retain(|(other, _)| *other < first);
+        watermark.links.retain(|link| reach_of(*link) < first);
         let before = watermark.last.map(|last| last.zxid).filter(|before| before.epoch() < first.epoch());
         watermark.links.extend(before.map(|before| (first, before)));
         let begin = || {
@@ -370,6 +384,10 @@ pub(crate) fn lower_watermark<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Res
     if mutant::is(Mutant::WatermarkNotLowered) {
         return Ok(false);
     }
+    if forget_syncs_after(disk, dirs, zxid).is_err() {
+        return forget(disk, dirs).map(|()| true);
+    }
+
     // Ignore the epoch files, because a tool may have been given only the log directory.
     let first_line = read_small(disk, &path_in(dirs), LINE).unwrap_or_default();
     let Some((_, time_ms)) = Line::Last.decode(&first_line).filter(|(last, _)| Zxid(*last) > zxid) else {
@@ -382,6 +400,41 @@ pub(crate) fn lower_watermark<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Res
         forget(disk, dirs)?;
     }
     Ok(true)
+}
+
+/// Records durably that the snapshot `zxid` of a SNAP sync, whose last transaction is `last`, follows the logs. Replaces
+/// what the file says about their end.
+pub(crate) fn record_sync<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, last: Zxid) -> Result<(), StoreError> {
+    let mut links = Watermark::read(disk, dirs).links;
+    let link = (last.next(), last);
+    links.retain(|other| reach_of(*other) <= last && *other != link);
+    links.push(link);
+
+    let watermark = Watermark { snapshot: Some(zxid), links, ..Watermark::default() };
+    watermark.write(disk, dirs).map(drop).map_err(StoreError::io(&path_in(dirs), "write the file"))
+}
+
+/// The last transaction of a SNAP sync, if `link` records one.
+fn synced_up_to((first, before): (Zxid, Zxid)) -> Option<Zxid> {
+    (first.0.checked_sub(1) == Some(before.0)).then_some(before)
+}
+
+/// The zxid that a history must reach for `link` to be true of it.
+fn reach_of(link: (Zxid, Zxid)) -> Zxid {
+    synced_up_to(link).unwrap_or(link.0)
+}
+
+fn forget_syncs_after<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> io::Result<()> {
+    let bytes = read_small(disk, &path_in(dirs), FILE_BYTES_MAX).unwrap_or_default();
+    for (at, line) in bytes.chunks(LINE).enumerate() {
+        let link = Line::Link.decode(line).map(|(first, before)| (Zxid(first), Zxid(before)));
+        if link.and_then(synced_up_to) > Some(zxid) {
+            let file = disk.open_write(&path_in(dirs))?;
+            file.write_all_at(&Line::Link.encode(None), (at * LINE) as u64)?;
+            file.sync_data()?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes the file durably. To be called before the logs are replaced by another history.

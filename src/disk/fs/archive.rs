@@ -1,8 +1,7 @@
 //! The *archives* of a data directory: subdirectories `history-NUMBER-ZXID` with the snapshots and logs from before a
-//! gap. Each is a data directory of its own. Tools and purges read them. Must not be read by a start or a sync.
+//! repair. Each is a data directory of its own. Tools and purges read them. Must not be read by a start or a sync.
 //!
-//! These files cannot stay in place: Apache ZooKeeper joins all `log.*` files of a directory into one DIFF, whatever is
-//! missing between them (`LearnerHandler.syncFollower`).
+//! Release 1.2.0 also made one at each SNAP sync. A sync now does that only if the old files cannot stay in place.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +36,7 @@ impl Archive {
         Archive { number: newest.map_or(1, |newest| newest.number.saturating_add(1)), replaced_at }
     }
 
-    fn parse(name: &str) -> Option<Archive> {
+    pub(crate) fn parse(name: &str) -> Option<Archive> {
         let (number, zxid) = name.strip_prefix(PREFIX)?.split_once("-0x")?;
         let archive = Archive { number: number.parse().ok()?, replaced_at: Zxid(i64::from_str_radix(zxid, 16).ok()?) };
         (archive.name() == name).then_some(archive)

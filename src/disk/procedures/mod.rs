@@ -7,9 +7,11 @@
 pub(super) mod diff;
 pub(crate) mod disaster_recovery;
 mod full_disk;
+mod gap;
 mod last_write;
 pub(super) mod live_files;
 mod log;
+mod outside_purge;
 mod progress;
 pub(super) mod purge;
 mod rebuild;
@@ -160,7 +162,7 @@ impl<D: Disk> Storage<D> {
         newest.is_none_or(|newest| newest.zxid >= zxid)
     }
 
-    fn has_snapshot(&self, zxid: Zxid) -> bool {
+    pub(crate) fn has_snapshot(&self, zxid: Zxid) -> bool {
         self.dirs.list_snapshots(&self.disk).is_ok_and(|snapshots| snapshots.iter().any(|it| it.zxid == zxid))
     }
 

@@ -64,7 +64,7 @@ pub fn purge<D: Disk>(disk: &D, dirs: &Dirs, retain: usize) -> Result<Purged, St
     Ok(purged)
 }
 
-fn purge_archive<D: Disk>(disk: &D, archive: &Dirs) -> Result<Purged, StoreError> {
+pub(super) fn purge_archive<D: Disk>(disk: &D, archive: &Dirs) -> Result<Purged, StoreError> {
     let (snapshots, logs) = DataFile::list(disk, archive)?;
     snapshots.iter().chain(&logs).try_for_each(|file| remove(disk, &file.path_in(archive)))?;
     remove_archive(disk, archive)?;

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::outside_purge::SUCCESSOR;
 use crate::disk::fs::archive::Archive;
 use crate::disk::fs::dirs::length;
 use crate::disk::fs::set_aside::{SUPERSEDED, move_batch, remove, superseded};
@@ -120,6 +121,8 @@ pub(super) fn remove_archive(disk: &impl Disk, archive: &Dirs) -> Result<(), Sto
     for dir in archive.distinct() {
         remove(disk, &dir.join(LINEAGE))?;
         remove(disk, &dir.join(format!("{LINEAGE}.tmp")))?;
+        remove(disk, &dir.join(SUCCESSOR))?;
+        remove(disk, &dir.join(format!("{SUCCESSOR}.tmp")))?;
         disk.remove_empty_dir(dir);
     }
     Ok(())

@@ -1,10 +1,11 @@
-//! Replaces a member's history during a SNAP sync: moves its old logs and snapshots to an archive, which no server
-//! reads. Two marker files make this safe against a crash at any point.
+//! Replaces a member's history during a SNAP sync. Its old logs and snapshots stay before a [`Gap`] if they can, and
+//! otherwise move to an archive, which no server reads. Two marker files make this safe against a crash at any point.
 //!
-//! Left in place, the old logs would appear to continue into the new history, because the first transaction of an epoch
-//! may follow any zxid. Recovery or a DIFF sync could then deliver transactions that were never committed
+//! Without either, the old logs would appear to continue into the new history, because the first transaction of an
+//! epoch may follow any zxid. Recovery or a DIFF sync could then deliver transactions that were never committed
 //! (ZOOKEEPER-2846 and related bugs).
 
+use super::gap::Gap;
 use super::purge::RETAIN_MIN;
 use super::retire::{DataFile, Division, archive_for, bound_superseded, retire};
 use crate::disk::format::log_reader::HEADER;
@@ -12,8 +13,9 @@ use crate::disk::format::snapshot_reader::SnapshotSummary;
 use crate::disk::format::watermark;
 use crate::disk::fs::dirs::{Dirs, LogName, SPACE_TEST, SnapshotName};
 use crate::disk::fs::error::StoreError;
-use crate::disk::fs::set_aside::{CUT, SUPERSEDED, remove, set_aside, superseded};
+use crate::disk::fs::set_aside::{CUT, SUPERSEDED, remove, remove_durably, set_aside, superseded};
 use crate::disk::fs::{Disk, DiskFile, copy_data, read_small, replace_small};
+use crate::lineage::Lineage;
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 use std::io;
@@ -28,14 +30,20 @@ pub fn supersede<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), Store
     retire_all_but(disk, dirs, zxid, Some(Zxid::ZERO))
 }
 
-/// Like [`supersede`], but moves the files to an archive. What an unfinished earlier sync has left is superseded, and
-/// so is the empty database of a new member.
-pub(super) fn archive_history<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<(), StoreError> {
+/// Ends the old history beside the leader's snapshot of `zxid`, under the conditions of [`supersede`]. What an
+/// unfinished earlier sync has left is superseded, and so is the empty database of a new member.
+pub(super) fn end_history<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, leaders: &Lineage) -> Result<(), StoreError> {
     let (snapshots, logs) = DataFile::list(disk, dirs)?;
-    let is_new = logs.is_empty() && snapshots.iter().all(|snapshot| [Zxid::ZERO, zxid].contains(&snapshot.zxid));
+    if logs.is_empty() && snapshots.iter().all(|snapshot| [Zxid::ZERO, zxid].contains(&snapshot.zxid)) {
+        return supersede(disk, dirs, zxid);
+    }
 
-    let superseded_from = if is_new { Some(Zxid::ZERO) } else { earlier_incomplete(disk, dirs, zxid)? };
-    retire_all_but(disk, dirs, zxid, superseded_from)
+    let unfinished = earlier_incomplete(disk, dirs, zxid)?;
+    let Some(gap) = Gap::plan(disk, dirs, zxid, unfinished, leaders) else {
+        return retire_all_but(disk, dirs, zxid, unfinished);
+    };
+    gap.leave(disk, dirs)?;
+    remove_durably(disk, &dirs.snapshots, BEGUN)
 }
 
 fn earlier_incomplete<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Result<Option<Zxid>, StoreError> {
@@ -150,7 +158,7 @@ fn files_before<D: Disk>(
 }
 
 /// The zxid in the name of a file that was set aside.
-fn zxid_of(path: &Path) -> Option<Zxid> {
+pub(super) fn zxid_of(path: &Path) -> Option<Zxid> {
     let name = path.file_name()?.to_str()?;
     let name = name.strip_prefix(CUT).or_else(|| name.strip_prefix(SUPERSEDED))?;
     LogName::parse(name).map(|log| log.zxid).or_else(|| SnapshotName::parse(name).map(|snapshot| snapshot.zxid))
@@ -336,7 +344,7 @@ mod tests {
         let mut writer = SnapshotWriter::begin(disk, dirs, zxid, Compression::None, &[], [].into_iter())?;
         writer.node("", None, -1, &Default::default())?;
         writer.finish(None, None)?;
-        archive_history(disk, dirs, zxid)
+        end_history(disk, dirs, zxid, &Lineage::default())
     }
 
     fn start(disk: &SimDisk, dirs: &Dirs) -> Result<Recovered, StoreError> {

@@ -6,6 +6,7 @@ use super::tree_builder::build;
 use super::{Loaded, ReadTree, Snapshot, Storage, retire, supersede};
 use crate::consensus::zab::{Packet, ServerId};
 use crate::disk::{self, BadSnapshot, Disk, ReadOptions, StoreError};
+use crate::lineage::Lineage;
 use crate::mutant::{self, Mutant};
 use crate::state::engine::Replay;
 use crate::state::tree::Tree;
@@ -95,8 +96,14 @@ impl<D: Disk> Storage<D> {
     }
 
     /// The second half of a SNAP sync: makes the received tree this server's only history. The ensemble configuration
-    /// that the tree contains must have been saved. After an error the member must stop.
-    pub(crate) fn install_snapshot(&self, zxid: Zxid, tree: &impl ReadTree) -> Result<Snapshot, StoreError> {
+    /// that the tree contains must have been saved. `leaders` is the leader's lineage, which may be empty.
+    /// After an error the member must stop.
+    pub(crate) fn install_snapshot(
+        &self,
+        zxid: Zxid,
+        tree: &impl ReadTree,
+        leaders: &Lineage,
+    ) -> Result<Snapshot, StoreError> {
         disk::begin_copy(&self.disk, &self.dirs, zxid)?;
         if self.heals() {
             let present = self.dirs.list_snapshots(&self.disk)?;
@@ -111,7 +118,7 @@ impl<D: Disk> Storage<D> {
         let snapshot = self.write_snapshot(tree, true)?;
         // The Java server refuses to start on data that is newer than its epoch, and NEWLEADER may come much later.
         self.epochs(zxid)?;
-        supersede::archive_history(&self.disk, &self.dirs, zxid)?;
+        supersede::end_history(&self.disk, &self.dirs, zxid, leaders)?;
         Ok(snapshot)
     }
 

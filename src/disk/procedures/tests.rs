@@ -192,7 +192,7 @@ fn an_installed_snapshot_has_no_digest_and_is_partial_until_the_sync_is_complete
     let bytes = [stream_of(&member(1, &[OLD[0], NEW]).1), b"next".to_vec()].concat();
     let received = storage.receive_snapshot(start, &bytes[..], None, |empty| empty).unwrap();
     let Receive::Done { tree, unread } = received else { panic!("{received:?}") };
-    let snapshot = storage.install_snapshot(start, &*tree).unwrap();
+    let snapshot = storage.install_snapshot(start, &*tree, &Default::default()).unwrap();
     assert_eq!((tree.zxid(), snapshot.zxid, &unread[..]), (start, start, &b"next"[..]));
     let loaded = storage.load().unwrap();
     assert!(loaded.is_partial && loaded.recovered.snapshot.unwrap().1.digest.is_none());
@@ -218,7 +218,7 @@ fn a_power_cut_during_a_snap_sync_leaves_one_history_or_the_other() {
     for seed in 0..320 {
         let (storage, old) = member(seed, &OLD);
         storage.disk.burn_fuse(seed % 80);
-        let is_done = storage.install_snapshot(NEW, &new).is_ok();
+        let is_done = storage.install_snapshot(NEW, &new, &Default::default()).is_ok();
         finished += u64::from(is_done);
         storage.disk.power_cut();
         storage.disk.burn_fuse(u64::MAX);

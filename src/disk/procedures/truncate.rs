@@ -91,7 +91,7 @@ pub(super) fn cut_log<D: Disk>(
 }
 
 /// Removes the transactions after `zxid` from the logs, and adds the changed files to `truncated`.
-fn remove_after<D: Disk>(
+pub(super) fn remove_after<D: Disk>(
     disk: &D,
     dirs: &Dirs,
     zxid: Zxid,
@@ -124,7 +124,7 @@ pub fn base_snapshot<D: Disk>(
     newest_before(disk, dirs, snapshots, zxid, false)
 }
 
-fn newest_before<D: Disk>(
+pub(super) fn newest_before<D: Disk>(
     disk: &D,
     dirs: &Dirs,
     snapshots: &[SnapshotName],
@@ -153,11 +153,11 @@ fn newest_before<D: Disk>(
 }
 
 /// The position at which a log is truncated.
-struct Cut {
-    path: PathBuf,
-    length: u64,
+pub(super) struct Cut {
+    pub path: PathBuf,
+    pub length: u64,
     /// The first transaction after that position in the same file, if it is readable.
-    next: Option<Zxid>,
+    pub next: Option<Zxid>,
 }
 
 /// Finds the position after the record of `zxid`. If `zxid` is `base`, which needs no record, the position before the

@@ -231,6 +231,8 @@ impl<S: SharedTree> Step<'_, S> {
                     return cx.emit(Output::Job(Job::Reload));
                 }
 
+                let leaders = Box::new(quorum.arbiter.leaders_lineage());
+
                 // A reconfiguration in the snapshot is on disk before the snapshot is.
                 if let Some(next) = quorum.membership.newer(configuration_in(&tree)) {
                     self.propose_configuration(next);
@@ -238,7 +240,7 @@ impl<S: SharedTree> Step<'_, S> {
 
                 let zxid = tree.zxid();
                 self.replica.replace_tree(*tree, true, self.clients, &mut self.cx);
-                self.cx.emit(Output::Job(Job::InstallSnapshot(zxid)));
+                self.cx.emit(Output::Job(Job::InstallSnapshot(zxid, leaders)));
             }
             (Done::Installed | Done::LogCut, Role::Learning(learning), Some(quorum)) => {
                 learning.files_replaced(cx);

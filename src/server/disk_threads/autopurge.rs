@@ -2,13 +2,14 @@
 
 use super::snapshots::Snapshotter;
 use crate::config::Config;
-use crate::disk::FolderLock;
+use crate::disk::{FolderLock, RealDisk};
 use crate::os::clock::Clock;
 use crate::policy::guard::Budget;
 use crate::server::ServerError;
 use crate::server::threads::{disk_thread, sleep};
+use crate::wire::proto::Zxid;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Time between two checks of the free space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,17 +30,19 @@ pub(in crate::server) fn before_start(config: &Config, clock: Clock) {
     }
 }
 
-/// Starts the purge thread. While autopurge is off, it waits for a reload.
+/// Starts the purge thread. While autopurge is off, it completes the purges of other programs, and waits for a reload.
 pub(in crate::server) fn start(snapshotter: Arc<Snapshotter>, budget: Arc<Budget>) -> Result<(), ServerError> {
     let storage = snapshotter.storage().clone();
 
     disk_thread("purge".into(), move || {
         let is_short = || budget.lacks_disk() || storage.is_space_short();
+        let mut followed = Followed::default();
         while !snapshotter.is_closed() {
             let (purged_at, written) = (Instant::now(), snapshotter.written());
             let rule @ (interval, _) = storage.purge_rule();
             let is_current = || storage.purge_rule() == rule;
             if interval.is_zero() {
+                follow_outside_purge(&snapshotter, &mut followed);
                 sleep(CHECK_INTERVAL);
                 continue;
             }
@@ -53,6 +56,31 @@ pub(in crate::server) fn start(snapshotter: Arc<Snapshotter>, budget: Arc<Budget
         }
     })
     .map(drop)
+}
+
+/// The data directory at the last call of [`follow_outside_purge`].
+#[derive(Default)]
+struct Followed {
+    modified: Option<SystemTime>,
+    oldest: Option<Zxid>,
+}
+
+/// Takes the snapshot lock only if the oldest snapshot has changed, because a due snapshot does not wait for that lock.
+fn follow_outside_purge(snapshotter: &Snapshotter, followed: &mut Followed) {
+    let storage = snapshotter.storage();
+    let modified = storage.dirs().snapshots.metadata().and_then(|directory| directory.modified()).ok();
+    if modified == followed.modified || !snapshotter.serves() {
+        return;
+    }
+
+    let oldest = storage.dirs().copies_known_from(&RealDisk).ok();
+    if oldest != followed.oldest && storage.has_files_hidden_from_purges() {
+        let Some(_lock) = snapshotter.try_lock().filter(|_| !snapshotter.is_closed()) else { return };
+        if let Err(error) = storage.follow_outside_purge() {
+            tracing::warn!(%error, "cannot remove the files that are older than the purged snapshots");
+        }
+    }
+    *followed = Followed { modified, oldest };
 }
 
 /// Purges with pauses while it `has_time`. An fsync of the log can wait for the removal of a file, for example with

@@ -117,6 +117,10 @@ impl Snapshotter {
         self.is_closed.load(Ordering::Acquire) || self.group.is_cancelled()
     }
 
+    pub(super) fn serves(&self) -> bool {
+        self.host.is_synced()
+    }
+
     /// Whether the snapshot lock is taken.
     pub(in crate::server) fn is_busy(&self) -> bool {
         self.running.load(Ordering::Acquire)
@@ -149,20 +153,45 @@ impl Snapshotter {
         let me = self.clone();
         let spawned = disk_thread("snapshot".into(), move || {
             let _lock = SnapshotLock(&me.running);
-            if me.is_closed() {
-                return;
-            }
-
-            platform::lower_thread_priority();
-            if let Err(error) = me.take_paced() {
-                me.disk_metrics.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
-                tracing::error!(%error, "the snapshot failed; the transaction logs still hold all data");
-            }
+            me.take_in_background();
         });
         if let Err(error) = spawned {
             self.running.store(false, Ordering::Release);
             tracing::error!(%error, "cannot start the snapshot thread; the transaction logs still hold all data");
         }
+    }
+
+    /// Like [`Snapshotter::start`], but waits for a running snapshot or purge. Writes none if the member has stopped
+    /// serving by then, or if its last transaction has a snapshot.
+    pub(in crate::server) fn start_when_free(self: &Arc<Self>) {
+        let me = self.clone();
+        let spawned = disk_thread("snapshot".into(), move || {
+            let _lock = me.lock();
+            if me.host.is_synced() && !me.storage.has_snapshot(me.host.tree().read(Tree::last_transaction)) {
+                me.take_in_background();
+            }
+        });
+        if let Err(error) = spawned {
+            tracing::error!(%error, "cannot start the snapshot thread; the transaction logs still hold all data");
+        }
+    }
+
+    /// The caller holds the lock.
+    fn take_in_background(&self) {
+        if self.is_closed() {
+            return;
+        }
+
+        platform::lower_thread_priority();
+        if let Err(error) = self.take_paced() {
+            self.disk_metrics.with(|readings| readings.add(metrics::SNAPSHOT_ERROR_COUNT, 1));
+            tracing::error!(%error, "the snapshot failed; the transaction logs still hold all data");
+        }
+    }
+
+    /// The snapshot lock, if it is free.
+    pub(super) fn try_lock(&self) -> Option<SnapshotLock<'_>> {
+        if self.running.swap(true, Ordering::AcqRel) { None } else { Some(SnapshotLock(&self.running)) }
     }
 
     /// Writes a snapshot on this thread, once no other is being written.

@@ -13,6 +13,7 @@ use crate::server::peers::Link;
 use crate::wire::proto::Zxid;
 use std::io::{self, Read};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 /// An item in the job thread's FIFO queue.
@@ -22,6 +23,7 @@ pub(super) enum Task {
     Job(Job, Option<Link>),
     /// Writes [`State::committed`].
     SaveCommitted,
+    TakeSnapshot,
 }
 
 impl State {
@@ -35,6 +37,10 @@ impl State {
         if self.committed.replace(committed).is_none() {
             self.queue_task(Task::SaveCommitted);
         }
+    }
+
+    pub(super) fn queue_snapshot(&self) {
+        self.queue_task(Task::TakeSnapshot);
     }
 
     fn queue_task(&self, task: Task) {
@@ -92,9 +98,13 @@ impl Driver {
     }
 
     /// The job thread. Ends with the server.
-    pub(super) fn run_jobs(&self, jobs: Receiver<Task>, snapshotter: &Snapshotter) {
+    pub(super) fn run_jobs(&self, jobs: Receiver<Task>, snapshotter: &Arc<Snapshotter>) {
         let mut sync_lock = None;
         for task in jobs.iter().take_while(|_| !self.group.is_cancelled()) {
+            if matches!(task, Task::TakeSnapshot) {
+                snapshotter.start_when_free();
+                continue;
+            }
             let Task::Job(job, link) = task else {
                 // A barrier must not lower the value between these two steps.
                 let _no_barrier = locked(&self.epoch_files);
@@ -150,8 +160,8 @@ impl Driver {
                 }
             }
             Job::ReceiveSnapshot { zxid, .. } => self.receive_snapshot(zxid, link)?,
-            Job::InstallSnapshot(zxid) => {
-                snapshotter.record(&self.storage.install_snapshot(zxid, &self.tree)?);
+            Job::InstallSnapshot(zxid, leaders) => {
+                snapshotter.record(&self.storage.install_snapshot(zxid, &self.tree, &leaders)?);
                 Done::Installed
             }
             Job::Reload => reloaded(self.storage.reload()?, None),

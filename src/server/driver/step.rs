@@ -101,6 +101,7 @@ impl Driver {
             Output::Job(job) if job.is_barrier() => effects.barrier = Some(job),
             Output::Job(job) => state.queue_job(job),
             Output::SaveCommitted(committed) => state.queue_committed(committed),
+            Output::TakeSnapshot => state.queue_snapshot(),
             Output::Status(status) => self.publish(state, status),
             Output::Audit { session, ephemerals } => {
                 if let Some(audit) = &self.audit {

@@ -5,6 +5,7 @@ use super::{Death, Process, Task};
 use crate::consensus::zab::LinkId;
 use crate::disk::procedures::{Loaded, LogEntry, Receive, SnapshotJob, TxnLog};
 use crate::disk::{SimDisk, StoreError};
+use crate::lineage::Lineage;
 use crate::member::{Done, Input, Job, MembershipChange};
 use crate::simulation::check::{SnapshotEnd, read_backup, served_logs};
 use crate::simulation::coverage::{Fault, Situation};
@@ -175,6 +176,13 @@ impl World {
         }
     }
 
+    pub(super) fn start_missing_snapshot(&mut self, p: &mut Process) {
+        let last = p.tree().last_transaction();
+        if !self.nodes[p.n].storage.has_snapshot(last) {
+            self.start_snapshot(p);
+        }
+    }
+
     pub(super) fn step_snapshot(&mut self, p: &mut Process) -> Result<(), Death> {
         let nodes = 1 + self.index(8);
         if self.advance_snapshot(p, nodes) {
@@ -284,7 +292,7 @@ impl World {
             Job::CutLog(zxid) => self.cut_log(p, zxid)?,
             Job::Truncate(zxid, has_served) => self.truncate(p, zxid, has_served)?,
             Job::ReceiveSnapshot { .. } => unreachable!("it runs when its bytes have arrived"),
-            Job::InstallSnapshot(zxid) => self.install_snapshot(p, zxid)?,
+            Job::InstallSnapshot(zxid, leaders) => self.install_snapshot(p, zxid, &leaders)?,
             Job::SaveRestored => self.save_restored(p)?,
         };
         self.later(p.n, 0, 2, Task::JobDone(Finished(Box::new(done))));
@@ -398,7 +406,7 @@ impl World {
         Ok(())
     }
 
-    fn install_snapshot(&mut self, p: &mut Process, zxid: Zxid) -> Result<Done, Death> {
+    fn install_snapshot(&mut self, p: &mut Process, zxid: Zxid, leaders: &Lineage) -> Result<Done, Death> {
         let end = p.disk.received.take().expect("the snapshot was received whole");
         self.report.copies += 1;
         // A Java server that had this member's place leaves the old files. It leaves no marker of an incomplete sync,
@@ -416,8 +424,8 @@ impl World {
             self.count(Fault::Leftovers);
         } else {
             let logs = served_logs(node);
-            node.storage.install_snapshot(zxid, &*p.tree())?;
-            self.check().logs_archived(p.n, &logs);
+            node.storage.install_snapshot(zxid, &*p.tree(), leaders)?;
+            self.check().logs_kept(p.n, &logs);
         }
         self.nodes[p.n].verified_at = self.now;
         self.check().installed(p.n, zxid, as_java);

@@ -15,12 +15,12 @@ pub(super) use target::last_zxid;
 
 use super::backup::snapshot_time_ms;
 use super::output::{Failure, print_diagnostic};
-use crate::disk::{Archive, Dirs, LogName, LogScan, RealDisk, SnapshotName, StoreError, archived_lineage};
+use crate::disk::{Archive, Dirs, LogName, LogScan, RealDisk, SnapshotName, StoreError, Watermark, archived_lineage};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnRecord;
 use scan::{Mark, Scanned};
 
-/// The files of one directory. No replay leads from one period into the next.
+/// The files of one directory, which may have gaps. No replay leads from one period into the next.
 struct Period {
     dirs: Dirs,
     /// Newest first.
@@ -52,6 +52,15 @@ impl Period {
     fn end(&self) -> Option<Zxid> {
         let replaced_at = self.replaced_at?;
         Some(self.last_up_to(last_zxid(&self.dirs).map_or(replaced_at, |last| last.min(replaced_at))))
+    }
+
+    /// The last transaction before the gap of a SNAP sync, if `zxid` lies in such a gap.
+    fn end_before_sync(&self, zxid: Zxid) -> Option<Zxid> {
+        let synced = Watermark::read(&RealDisk, &self.dirs).syncs().find(|synced| zxid < *synced)?;
+        let log = self.logs.iter().rfind(|log| log.zxid <= synced).filter(|log| log.zxid <= zxid)?;
+        let (end, _) = scan(&self.dirs, (Zxid(log.zxid.0 - 1), Some(zxid)), |_| Ok(())).ok()?.last?;
+
+        (end < zxid && self.snapshots.iter().all(|snapshot| snapshot.zxid != zxid)).then_some(end)
     }
 
     fn last_up_to(&self, zxid: Zxid) -> Zxid {
@@ -92,7 +101,7 @@ impl Timeline {
         let reaches_back = |period: &&Period| period.oldest_snapshot().is_some_and(|oldest| oldest <= zxid);
         let Some(period) = self.periods.iter().rfind(reaches_back) else { return Ok(self.current()) };
 
-        match period.end().filter(|end| *end < zxid) {
+        match period.end().filter(|end| *end < zxid).or_else(|| period.end_before_sync(zxid)) {
             None => Ok(&period.dirs),
             Some(end) => Err(Failure::new(format!(
                 "{}: transaction {zxid} is not in the history: a SNAP sync or a repair replaced the transactions after \

@@ -3,7 +3,7 @@
 
 use crate::commands::tools::backup::{ExpectedSnapshots, end_of};
 use crate::commands::tools::output::{Failure, bar};
-use crate::disk::{Dirs, LogEnd, LogReader, ReadOptions, RealDisk, StoreError};
+use crate::disk::{Dirs, LogEnd, LogReader, ReadOptions, RealDisk, StoreError, Watermark};
 use crate::wire::proto::txn::{Txn, TxnRecord};
 use crate::wire::proto::{OpCode, Zxid};
 
@@ -65,6 +65,11 @@ impl Scanned {
         (after, until): (Zxid, Option<Zxid>),
         visit: &mut impl FnMut(&TxnRecord) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        // Read before the end of the logs, so that a running server seems to have no gap there.
+        let watermark = Watermark::read(&RealDisk, dirs);
+        let limit = until.unwrap_or(Zxid(i64::MAX));
+        let mut snapshots = ExpectedSnapshots::within(dirs, after, limit)?;
+
         // Stopping at the last complete record keeps the reader away from where a server writes. If the last log is
         // damaged, the reader reports that.
         let until = until.or_else(|| Some(end_of(dirs).ok()??.zxid)).unwrap_or(Zxid(i64::MAX));
@@ -89,6 +94,14 @@ impl Scanned {
             after = Zxid(next.zxid.0 - 1);
         }
         progress.finish_and_clear();
+
+        let reached = self.last.map_or(after, |(last, _)| last.max(after));
+        let beyond = Zxid(limit.0.saturating_add(1));
+        let skipped = snapshots.skipped_before(beyond).filter(|snapshot| *snapshot > reached);
+        let is_reported = self.gaps.last().is_some_and(|gap| gap.after.is_none());
+        if let Some(snapshot) = watermark.sync_between(reached, beyond).or(skipped).filter(|_| !is_reported) {
+            self.add_sync_gap(reached, snapshot);
+        }
         Ok(())
     }
 
@@ -103,11 +116,16 @@ impl Scanned {
         let options = ReadOptions { accept_damage: true, ..ReadOptions::default() };
         let mut reader = LogReader::open(&RealDisk, dirs, after.next(), Some(after), options)?;
         let mut snapshots = ExpectedSnapshots::within(dirs, after, until)?;
+        let watermark = Watermark::read(&RealDisk, dirs);
         let (mut previous, mut reported) = (after, 0);
 
         while previous < until {
             let record = match reader.next_record() {
                 Ok(Some(record)) if record.zxid <= until => record,
+                // The caller reports the gap of a sync that reaches `until`.
+                Ok(_) if watermark.sync_between(previous, Zxid(until.0.saturating_add(1))).is_some() => {
+                    return Ok(None);
+                }
                 Ok(_) => break,
                 Err(error) => return Ok(Some(error)),
             };
@@ -121,12 +139,14 @@ impl Scanned {
             };
 
             // The zxids alone do not show a gap before the first transaction of an epoch.
-            if let Some(snapshot) = snapshots.skipped_before(zxid).filter(|_| zxid.follows(previous)) {
-                self.add_gap(format!(
-                    "a SNAP sync or a restore replaced the transactions after {previous}, up to {snapshot}"
-                ));
+            let skipped = snapshots.skipped_before(zxid).filter(|_| zxid.follows(previous));
+            let synced = watermark.sync_between(previous, zxid);
+            if let Some(snapshot) = synced.or(skipped) {
+                self.add_sync_gap(previous, snapshot);
             }
-            self.add_damage(&reader.ends()[reported..]);
+            if synced.is_none() {
+                self.add_damage(&reader.ends()[reported..]);
+            }
             reported = reader.ends().len();
 
             self.count((zxid, time_ms));
@@ -147,6 +167,10 @@ impl Scanned {
         for gap in self.gaps.iter_mut().rev().take_while(|gap| gap.after.is_none()) {
             gap.after = Some(mark);
         }
+    }
+
+    fn add_sync_gap(&mut self, after: Zxid, up_to: Zxid) {
+        self.add_gap(format!("a SNAP sync or a restore replaced the transactions after {after}, up to {up_to}"));
     }
 
     fn add_damage(&mut self, ends: &[LogEnd]) {

@@ -82,7 +82,7 @@ impl Files {
     pub fn superseded(disk: &impl ToolDisk, dirs: &Dirs) -> Result<Vec<History>, StoreError> {
         let (kept, cut) = (Files::with_prefix(disk, dirs, "")?, Files::with_prefix(disk, dirs, CUT)?);
         let replaced = Files::with_prefix(disk, dirs, SUPERSEDED)?;
-        let archived = Files::last_archived(disk, dirs, kept.snapshots.len())?;
+        let archived = Files::before_last_sync(disk, dirs, kept.clone())?;
         let mut found = Vec::from_iter([&replaced, &archived].into_iter().filter_map(|files| files.best(disk).ok()));
         // A truncated log tail continues the files that preceded it, which a SNAP sync may have replaced since.
         for before in [&kept, &replaced, &archived] {
@@ -106,20 +106,30 @@ impl Files {
         Ok(found)
     }
 
-    /// The archive of the last SNAP sync, until the ensemble has gone on for [`RETAIN_MIN`] snapshots. After several
-    /// syncs from a leader that has lost its data, the later archives are much smaller, and do not count.
-    fn last_archived(disk: &impl Disk, dirs: &Dirs, later_snapshots: usize) -> Result<Files, StoreError> {
+    /// The files before the last SNAP sync, until the ensemble has gone on for [`RETAIN_MIN`] snapshots. After several
+    /// syncs from a leader that has lost its data, the later ones are much smaller, and do not count.
+    fn before_last_sync(disk: &impl Disk, dirs: &Dirs, mut current: Files) -> Result<Files, StoreError> {
         let sizes = |files: &Files| {
             let all = files.snapshots.iter().chain(&files.logs);
             Vec::from_iter(all.map(|(_, path)| disk.open(path).and_then(|file| file.len()).unwrap_or(0)))
         };
+
+        let mut in_place = Vec::new();
+        for synced in Watermark::read(disk, dirs).syncs() {
+            let snapshots = Vec::from_iter(current.snapshots.extract_if(.., |(zxid, _)| *zxid < synced));
+            let logs = Vec::from_iter(current.logs.extract_if(.., |(zxid, _)| *zxid <= synced));
+            in_place.push(Files { snapshots, logs, ..Files::default() });
+        }
+
         let mut chosen = Files::default();
-        if later_snapshots > RETAIN_MIN {
+        if current.snapshots.len() > RETAIN_MIN {
             return Ok(chosen);
         }
 
-        for archive in Archive::list(disk, dirs)? {
-            let files = Files::with_prefix(disk, &archive.existing_dirs(disk, dirs), "")?;
+        let archives = Archive::list(disk, dirs)?.into_iter();
+        let archived = archives.map(|archive| Files::with_prefix(disk, &archive.existing_dirs(disk, dirs), ""));
+        for files in archived.chain(in_place.into_iter().map(Ok)) {
+            let files = files?;
             let is_small = sizes(&files).iter().sum::<u64>() < sizes(&chosen).into_iter().max().unwrap_or(0) / 2;
             if files.snapshots.len() > RETAIN_MIN || !is_small {
                 chosen = files;

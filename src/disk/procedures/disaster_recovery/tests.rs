@@ -71,7 +71,7 @@ fn the_snapshot_of_an_interrupted_sync_stays_marked_through_repeated_choices() {
         let mut tree = history::new_tree();
         tree.replace_at(LAST);
         if is_interrupted {
-            storage.install_snapshot(LAST, &tree).unwrap();
+            storage.install_snapshot(LAST, &tree, &Default::default()).unwrap();
         } else {
             storage.write_snapshot(&tree, false).unwrap();
         }

@@ -418,7 +418,7 @@ fn the_only_copy_survives_a_power_cut_at_any_point_and_a_full_disk() {
     let tree = crate::disk::procedures::tests::member(1, &[Zxid::new(4, 1)]).1;
     let replace = |server: &Server, is_only_copy| {
         server.set_data_aside("a fork", is_only_copy, None)?;
-        server.install_snapshot(tree.zxid(), &tree)?;
+        server.install_snapshot(tree.zxid(), &tree, &Default::default())?;
         server.save_member_state(&MemberState { phase: Phase::Rejoining, ..settled() })
     };
     for calls in 0.. {
@@ -449,7 +449,7 @@ fn the_only_copy_survives_a_power_cut_at_any_point_and_a_full_disk() {
 #[test]
 fn a_lost_or_changed_marker_of_an_interrupted_snap_sync_is_noticed() {
     let (server, tree) = (stopped(0, true), crate::disk::procedures::tests::member(1, &[Zxid::new(4, 1)]).1);
-    server.install_snapshot(tree.zxid(), &tree).unwrap();
+    server.install_snapshot(tree.zxid(), &tree, &Default::default()).unwrap();
     delete(&server, &[INCOMPLETE]);
     assert!(server.load().unwrap().is_partial);
     edit(&server, INCOMPLETE, |bytes| bytes[3] ^= 1);

@@ -56,10 +56,16 @@ fn aged(seed: u64, pairs: u32) -> Server {
 }
 
 fn sync_to(server: &Server, zxid: Zxid) -> Result<(), StoreError> {
-    server.install_snapshot(zxid, &tree_at(server, zxid))?;
+    server.install_snapshot(zxid, &tree_at(server, zxid), &Default::default())?;
     server.save_member_state(&MemberState { phase: Phase::Rejoining, ..MemberState::new(9) })?;
     server.complete_sync();
     Ok(())
+}
+
+/// Leaves the files as each SNAP sync of release 1.2.0 did.
+fn archive_and_sync(server: &Server, zxid: Zxid) {
+    server.set_data_aside("a choice", false, Some(zxid)).unwrap();
+    sync_to(server, zxid).unwrap();
 }
 
 const SYNCS: [(&str, Procedure); 4] = [
@@ -101,7 +107,11 @@ fn ten_thousand_old_files_take_no_more_fsyncs_than_ten() {
             procedure(&server).unwrap();
 
             assert!(anywhere(&server).is_superset(&files), "{name}");
-            assert_eq!(names_in(&server, &server.dirs).len(), 1, "{name}");
+            assert_eq!(
+                names_in(&server, &server.dirs).len(),
+                if name == "sync" { files.len() + 1 } else { 1 },
+                "{name}"
+            );
             server.disk.syncs() - before
         });
         assert_eq!(few, many, "{name}");
@@ -147,9 +157,16 @@ fn a_crash_at_any_step_loses_no_file_and_joins_no_histories() {
             }
 
             disk.power_cut();
-            assert_eq!(names_in(&server, dirs), ["snapshot.500000000".into()].into(), "{name}, seed {seed}");
+            let mut in_place = names_in(&server, dirs);
+            assert!(in_place.remove("snapshot.500000000"), "{name}, seed {seed}");
+            if name == "sync" && (is_done || !in_place.is_empty()) {
+                assert_eq!(in_place, files, "seed {seed}");
+                assert_eq!(Vec::from_iter(disk::Watermark::read(disk, dirs).syncs()), [SYNCED], "seed {seed}");
+            } else {
+                assert!(in_place.is_empty(), "{name}, seed {seed}");
+                assert!(matches!(name, "repair" | "fork") || archived(&server) == files, "{name}, seed {seed}");
+            }
             assert!(anywhere(&server).is_superset(&files), "{name}, seed {seed}");
-            assert!(matches!(name, "repair" | "fork") || archived(&server) == files, "{name}, seed {seed}");
             if is_done && seed % 2 == 1 {
                 break;
             }
@@ -158,19 +175,78 @@ fn a_crash_at_any_step_loses_no_file_and_joins_no_histories() {
 }
 
 #[test]
-fn no_diff_truncation_or_fallback_spans_the_gap() {
-    for synced in [old(9), SYNCED] {
-        let server = aged(0, 3);
-        let Storage { disk, dirs, .. } = &server;
-        sync_to(&server, synced).unwrap();
-        log(&server, synced.next());
+fn no_diff_truncation_or_fallback_spans_the_gap_whichever_old_files_are_removed() {
+    let next_epoch = Zxid::new(6, 1);
+    for (synced, next) in [(old(9), old(10)), (old(9), next_epoch), (SYNCED, SYNCED.next()), (SYNCED, next_epoch)] {
+        for removed in 0..1 << 7 {
+            let server = aged(0, 3);
+            let Storage { disk, dirs, .. } = &server;
+            sync_to(&server, synced).unwrap();
+            assert!(disk.list_subdirectories(&dirs.snapshots).unwrap().is_empty());
 
-        for peer in (1..9).map(old) {
-            assert!(disk::between(disk, dirs, Default::default(), peer, synced.next(), |_, _| Ok(())).is_err());
-            assert!(disk::truncate(disk, dirs, peer, Default::default()).is_err());
+            let (snapshots, logs) = DataFile::list(disk, dirs).unwrap();
+            server.load().unwrap();
+            log(&server, next);
+            for (_, file) in snapshots.iter().chain(&logs).enumerate().filter(|(at, _)| (removed >> at) & 1 == 1) {
+                disk.remove(&file.path_in(dirs)).unwrap();
+            }
+
+            for peer in (1..9).map(old) {
+                assert!(disk::between(disk, dirs, Default::default(), peer, next, |_, _| Ok(())).is_err());
+            }
+            assert!(disk::truncate(disk, dirs, old(7), Default::default()).is_err());
+            let found = disk::examine(disk, dirs, &Default::default(), &mut Collect::default());
+            assert_eq!(found.is_ok(), server.has_snapshot(synced), "{synced} {next} {removed:b}");
         }
+    }
+}
+
+#[test]
+fn a_sync_truncates_what_the_leader_lacks() {
+    let leaders = Lineage::default().ending_at(old(3)).led_to(SYNCED.next());
+    for (synced, leaders) in [(old(3), Lineage::default()), (Zxid::new(5, 9), leaders)] {
+        let (server, _) = member(0, &Vec::from_iter((1..6).map(old)));
+        let Storage { disk, dirs, .. } = &server;
+        server.install_snapshot(synced, &tree_at(&server, synced), &leaders).unwrap();
+
+        assert!(disk.list_subdirectories(&dirs.snapshots).unwrap().is_empty());
+        assert_eq!(server.load().unwrap().tree.zxid(), synced);
+
+        // This is what a Java server finds if it falls back to the older snapshot.
+        disk::format::watermark::forget(disk, dirs).unwrap();
         disk.remove(&dirs.snapshot_path(synced, Default::default())).unwrap();
-        assert!(server.load().unwrap().loss.is_some());
+        assert_eq!(disk::examine(disk, dirs, &Default::default(), &mut Collect::default()).unwrap().last_zxid, old(3));
+    }
+}
+
+#[test]
+fn a_damaged_last_log_does_not_stay_beside_the_leaders_snapshot() {
+    let server = aged(0, 3);
+    server.disk.install(&server.dirs.log_path(old(4)), vec![1; 100]);
+    sync_to(&server, SYNCED).unwrap();
+
+    assert_eq!(names_in(&server, &server.dirs).len(), 1);
+}
+
+#[test]
+fn archives_and_truncated_transactions_follow_an_outside_purge() {
+    for (seed, prefix_of) in [(0, Some(SYNCED)), (1, Some(SYNCED)), (0, None), (1, None)] {
+        let server = aged(seed, 3);
+        let Storage { disk, dirs, .. } = &server;
+        server.set_data_aside("a repair", false, prefix_of).unwrap();
+        sync_to(&server, SYNCED).unwrap();
+
+        let cut = dirs.logs.join("superseded-cut-log.500000001");
+        disk.install(&cut, Vec::new());
+        for counter in 2..5 {
+            server.write_snapshot(&tree_at(&server, Zxid::new(5, counter)), false).unwrap();
+            server.follow_outside_purge().unwrap();
+        }
+        assert!(!archived(&server).is_empty() && disk.is_file(&cut));
+
+        disk.remove(&dirs.snapshot_path(SYNCED, Default::default())).unwrap();
+        server.follow_outside_purge().unwrap();
+        assert!(!server.has_files_hidden_from_purges());
     }
 }
 
@@ -194,6 +270,7 @@ fn snapshots_syncs_repairs_and_a_full_disk_delete_no_history() {
     for counter in 100..105 {
         server.write_snapshot(&tree_at(&server, Zxid::new(5, counter)), false).unwrap();
     }
+    server.follow_outside_purge().unwrap();
     assert!(!superseded(disk, dirs).unwrap().is_empty());
 
     server.make_room().unwrap();
@@ -204,7 +281,7 @@ fn snapshots_syncs_repairs_and_a_full_disk_delete_no_history() {
 fn a_new_member_and_unfinished_syncs_leave_no_archive() {
     let (server, _) = member(0, &[]);
     for zxid in (1..9).map(old) {
-        server.install_snapshot(zxid, &tree_at(&server, zxid)).unwrap();
+        server.install_snapshot(zxid, &tree_at(&server, zxid), &Default::default()).unwrap();
     }
 
     assert!(Archive::list(&server.disk, &server.dirs).unwrap().is_empty());
@@ -221,12 +298,12 @@ fn a_purge_counts_the_snapshots_on_both_sides_of_a_sync() {
         let purge = |retain| disk::purge(disk, dirs, retain).unwrap().snapshots;
 
         let bytes = dirs.sizes(disk).unwrap().logs;
-        sync_to(&server, SYNCED).unwrap();
+        archive_and_sync(&server, SYNCED);
         assert_eq!(dirs.sizes(disk).unwrap().logs, bytes);
         assert!(purge(4).is_empty());
         assert_eq!(purge(3), ["history-1-0x500000000/snapshot.400000001"]);
 
-        sync_to(&server, Zxid::new(6, 0)).unwrap();
+        archive_and_sync(&server, Zxid::new(6, 0));
         purge(3);
         let left = ["log.400000003", "log.400000004", "snapshot.400000003", "snapshot.500000000"];
         assert_eq!(Vec::from_iter(archived(&server)), left);
@@ -241,11 +318,13 @@ fn a_purge_counts_the_snapshots_on_both_sides_of_a_sync() {
 
 #[test]
 fn recover_finds_the_data_that_syncs_from_an_empty_leader_have_replaced() {
-    let (server, _) = member(0, &Vec::from_iter((1..100).map(old)));
-    for epoch in [1, 5, 6] {
-        sync_to(&server, Zxid::new(epoch, 0)).unwrap();
+    for epochs in [[1, 5, 6], [5, 6, 7]] {
+        let (server, _) = member(0, &Vec::from_iter((1..100).map(old)));
+        for epoch in epochs {
+            sync_to(&server, Zxid::new(epoch, 0)).unwrap();
 
-        let found = Survivor::examine(&server.disk, server.dirs.clone()).unwrap().superseded;
-        assert_eq!(Vec::from_iter(found.iter().map(|history| history.last)), [old(99)]);
+            let found = Survivor::examine(&server.disk, server.dirs.clone()).unwrap().superseded;
+            assert_eq!(Vec::from_iter(found.iter().map(|history| history.last)), [old(99)]);
+        }
     }
 }

@@ -262,7 +262,7 @@ fn a_snapshot_is_partial_until_the_follower_serves_and_its_jobs_have_no_timeout(
     let mut world = replacing_files(kind::SNAP, Zxid(20));
     world.advance(60_000);
     world.finish_job(Done::Received(tree_at(Zxid(20))));
-    assert!(matches!(world.outputs.last(), Some(Output::Job(Job::InstallSnapshot(Zxid(20))))));
+    assert!(matches!(world.outputs.last(), Some(Output::Job(Job::InstallSnapshot(Zxid(20), _)))));
     world.advance(60_000);
     world.finish_job(Done::Installed);
     world.advance(1_000);

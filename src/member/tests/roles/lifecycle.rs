@@ -127,7 +127,7 @@ fn a_file_job_may_finish_after_the_shutdown() {
         assert!(has_stopped(&world));
         world.outputs.clear();
         results.into_iter().for_each(|done| world.finish_job(done));
-        assert!(matches!(world.outputs[..], [] | [Output::Job(Job::InstallSnapshot(_))]), "{:?}", world.outputs);
+        assert!(matches!(world.outputs[..], [] | [Output::Job(Job::InstallSnapshot(..))]), "{:?}", world.outputs);
         assert!(matches!(world.member.role, Role::Stopped(_)));
     }
 }

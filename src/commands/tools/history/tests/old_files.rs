@@ -81,6 +81,13 @@ impl Site {
         archive
     }
 
+    /// The same sync, with the old files in place.
+    fn sync_in_place(&mut self, hour: u64) {
+        self.last = Zxid::new(self.last.epoch() + 1, 0);
+        self.snapshot(self.last, hour);
+        crate::disk::record_sync(&RealDisk, &self.dirs, self.last, self.last).unwrap();
+    }
+
     fn timeline(&self) -> Timeline {
         Timeline::of(&self.dirs).unwrap()
     }
@@ -118,11 +125,19 @@ fn deleteall() -> [Operation; 3] {
 
 #[test]
 fn the_tools_reach_both_sides_of_a_sync_and_never_guess_inside_its_gap() {
+    check_both_sides(|site, hour| {
+        site.sync_in_place(hour);
+        assert_eq!(site.history("--since", 0), (1, 2));
+    });
+    check_both_sides(|site, hour| drop(site.sync(hour)));
+}
+
+fn check_both_sides(sync: fn(&mut Site, u64)) {
     let mut site = Site::new();
     let early = site.log(10, &[set("/a", b"early")]);
     let edge = site.log(20, &[set("/a", b"edge")]);
     site.miss(30, &[delete("/a/y")]);
-    site.sync(40);
+    sync(&mut site, 40);
     site.log(50, &[delete("/a/x"), delete("/a")]);
 
     assert_eq!([0, 35, 45].map(|hour| site.history("--since", hour)), [(1, 4), (1, 2), (0, 2)]);
@@ -131,6 +146,10 @@ fn the_tools_reach_both_sides_of_a_sync_and_never_guess_inside_its_gap() {
 
     assert_eq!(site.restore("data", 15), Ok(early));
     assert!(site.restore("data", 25).unwrap_err().contains(&format!("--zxid {edge}")));
+    for (zxid, is_known) in [(edge, true), (edge.next(), false)] {
+        let (to, zxid) = (site.path(&zxid.to_string()), zxid.to_string());
+        assert_eq!(text(&["restore", &site.path("data"), &to, "--zxid", &zxid]).0 == 0, is_known);
+    }
     assert!(site.timeline().files_with(edge).is_ok() && site.timeline().files_with(edge.next()).is_err());
 
     assert_eq!(text(&["backup", &site.path("data"), &site.path("backup")]).0, 0);
@@ -143,12 +162,13 @@ fn the_tools_reach_both_sides_of_a_sync_and_never_guess_inside_its_gap() {
 
 #[test]
 fn a_deletion_before_a_sync_counts_unless_the_gap_may_hide_a_later_one() {
-    for is_created_again in [false, true] {
+    for (is_created_again, is_in_place) in [(false, false), (true, false), (false, true), (true, true)] {
         let mut site = Site::new();
         site.log(10, &deleteall());
         site.log(20, &[node(if is_created_again { "/a" } else { "/b" })]);
-        site.sync(30);
-        site.sync(40);
+        for hour in [30, 40] {
+            if is_in_place { site.sync_in_place(hour) } else { drop(site.sync(hour)) }
+        }
 
         assert_eq!(site.undeleted(), 3);
         assert_eq!(find_deletions(&site.timeline(), "/a").unwrap().may_be_outdated, is_created_again);
