@@ -7,7 +7,7 @@ use crate::config::Ensemble;
 use crate::disk::procedures::{Loaded, Storage};
 use crate::disk::{
     self, Archive, Dirs, Disk, LogName, NodeRefused, ReadOptions, RecoverOptions, Restore, SimDisk, SnapshotNode,
-    StoreError,
+    StoreError, Watermark,
 };
 use crate::simulation::coverage::Situation;
 use crate::simulation::driver::{Death, Node, Process};
@@ -18,6 +18,7 @@ use crate::wire::proto::Zxid;
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{TxnDigest, TxnRecord};
 use bytes::Bytes;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 /// Encoded transactions in their order. A restore is one without a record.
@@ -54,6 +55,8 @@ pub struct Files {
     pub(super) restoring: Option<(Zxid, Vec<u8>)>,
     /// Older files do not lead to the newest snapshot: a Java server has left them, or a backup was restored.
     pub(super) has_leftovers: bool,
+    /// For each SNAP sync that has left older files in place: from its last transaction to the zxid of its snapshot.
+    pub(super) gaps: Vec<RangeInclusive<Zxid>>,
 
     /// The member has had an accident since it last served.
     pub(super) is_harmed: bool,
@@ -101,6 +104,15 @@ impl Files {
 
     pub fn zxids(&self, count: usize) -> Vec<Zxid> {
         self.transactions[..count].iter().map(|(zxid, _)| *zxid).collect()
+    }
+
+    /// Whether `durableZxid` still shows all gaps. If not, only the digests and the lineage reveal them to a start.
+    fn are_gaps_recorded(&self, disk: &SimDisk, dirs: &Dirs) -> bool {
+        if self.gaps.is_empty() {
+            return true;
+        }
+        let watermark = Watermark::read(&disk.fork(), dirs);
+        !watermark.is_copy() && self.gaps.iter().all(|gap| watermark.syncs().any(|synced| gap.contains(&synced)))
     }
 
     pub fn is_whole_at(&self, zxid: Zxid) -> bool {
@@ -248,7 +260,7 @@ impl Check<'_> {
             let disk = self.nodes[p.n].disk.fork();
             let storage = Storage::new(disk.clone(), &config, || 0);
             disk.burn_fuse(calls);
-            if storage.install_snapshot(zxid, &*p.tree()).is_ok() || !disk.is_dead() {
+            if storage.install_snapshot(zxid, &*p.tree(), &Default::default()).is_ok() || !disk.is_dead() {
                 return;
             }
             disk.orphan_files();
@@ -276,25 +288,48 @@ impl Check<'_> {
         files.durable = files.durable.min(zxid);
     }
 
-    /// A SNAP sync has moved these logs to an archive. In place, a Java leader would join them to the next ones (D7).
-    pub fn logs_archived(&mut self, n: usize, logs: &[LogName]) {
+    /// A SNAP sync has deleted none of these logs (D7).
+    pub fn logs_kept(&mut self, n: usize, logs: &[LogName]) {
         let (disk, dirs) = (&self.nodes[n].disk, self.nodes[n].storage.dirs());
         let Ok(archives) = Archive::list(disk, dirs) else { return };
-        let is_archived =
-            |log: &LogName| archives.last().is_some_and(|it| disk.is_file(&it.dirs(dirs).logs.join(&log.name)));
+        let is_kept = |LogName { name, .. }: &LogName| {
+            let archived = archives.last().map(|it| it.dirs(dirs).logs.join(name));
+            let in_place = [dirs.logs.join(name), dirs.logs.join(format!("superseded-cut-{name}"))];
+            in_place.into_iter().chain(archived).any(|path| disk.is_file(&path))
+        };
 
         // On a full disk, the snapshot may have begun with a purge, which keeps the newest log.
         let purgeable = if self.nodes[n].storage.purges() { logs.len().saturating_sub(1) } else { 0 };
-        if let Some(log) = logs[purgeable..].iter().find(|log| !is_archived(log)) {
-            self.fail(n, format_args!("D7: a SNAP sync has not archived {}", log.name));
+        if let Some(log) = logs[purgeable..].iter().find(|log| !is_kept(log)) {
+            self.fail(n, format_args!("D7: a SNAP sync has deleted {}", log.name));
         }
     }
 
-    pub fn installed(&mut self, n: usize, zxid: Zxid, leaves_old_files: bool) {
+    pub fn installed(&mut self, n: usize, zxid: Zxid, is_by_java: bool) {
+        let (disk, dirs) = (&self.nodes[n].disk, self.nodes[n].storage.dirs());
+        let has_old_files = dirs.list_snapshots(disk).is_ok_and(|all| all.len() > 1)
+            || dirs.list_logs(disk).is_ok_and(|all| !all.is_empty());
+
         let files = &mut self.state.files[n];
         files.adopt_snapshot(zxid);
-        (files.durable, files.has_leftovers) = (zxid, leaves_old_files);
-        (files.is_lost, files.is_damaged, files.has_old_damage) = (false, false, false);
+        files.has_leftovers = is_by_java || has_old_files && files.has_leftovers;
+        files.has_old_damage &= has_old_files;
+        (files.durable, files.is_lost, files.is_damaged) = (zxid, false, false);
+        if !has_old_files {
+            return files.gaps.clear();
+        }
+        if is_by_java || disk.is_dead() {
+            return;
+        }
+
+        // If the leader's snapshot is lost, a start must not take the old files for the whole history (D7).
+        let last = files.last();
+        files.gaps.push(last..=zxid);
+        let recover = |disk| disk::recover(&disk, dirs, &RecoverOptions::default(), &mut Replayed::default()).ok();
+        let older = without_newest(disk, dirs).and_then(recover).map(|found| found.last_zxid);
+        if let Some(older) = older.filter(|older| !(last..=zxid).contains(older)) {
+            self.fail(n, format_args!("D7: without snapshot {zxid} it would start at {older}"));
+        }
     }
 
     /// The files of server `n` were removed while it ran. If it has saved its state, a start must find all of it.
@@ -358,7 +393,8 @@ impl Check<'_> {
             return self.fail(n, format_args!("ATOMIC: takes a fuzzy snapshot for whole at {last}"));
         }
         // The logs of the next epoch would fit behind an older snapshot that ends too early.
-        let older = without_newest(disk, storage.dirs()).filter(|_| last.counter() != 0);
+        let older = without_newest(disk, storage.dirs())
+            .filter(|_| last.counter() != 0 && files.are_gaps_recorded(disk, storage.dirs()));
         let recover = |disk| disk::recover(&disk, storage.dirs(), &RecoverOptions::default(), &mut replayed).ok();
         if let Some(older) = older.and_then(recover).map(|found| found.last_zxid).filter(|older| *older != last) {
             self.fail(n, format_args!("D8: its snapshots lead to {last} and to {older}"));
@@ -464,7 +500,7 @@ impl Check<'_> {
         if let Some(odd) = difference(expected, &dump(&p.tree())) {
             return Err(format!("D11: ends with another tree: {odd}"));
         }
-        if (files.has_leftovers || files.has_old_damage) && !self.plan.is_standalone {
+        if (files.has_leftovers || files.has_old_damage || !files.gaps.is_empty()) && !self.plan.is_standalone {
             check_diffs(node, files, last)?;
         }
         let (mut disk, dirs) = (node.disk.fork(), node.storage.dirs());
@@ -483,8 +519,9 @@ impl Check<'_> {
             if found < last {
                 return Err(format!("D8: would start at {found} instead of {last}"));
             }
-            let Some(rest) = without_newest(&disk, dirs).filter(|_| !files.has_leftovers && !files.has_old_damage)
-            else {
+            let may_fall_back =
+                !files.has_leftovers && !files.has_old_damage && files.are_gaps_recorded(&node.disk, dirs);
+            let Some(rest) = without_newest(&disk, dirs).filter(|_| may_fall_back) else {
                 break;
             };
             disk = rest;

@@ -73,7 +73,10 @@ impl Check<'_> {
         let harm = if harm == Harm::RedundantFile && files.is_harmed { Harm::SingleFile } else { harm };
         match harm {
             Harm::Data => (files.is_damaged, files.has_old_damage) = (true, true),
-            Harm::OldData => (files.is_damaged, files.has_old_damage) = (files.is_damaged || files.has_leftovers, true),
+            Harm::OldData => {
+                files.is_damaged |= files.has_leftovers || !files.gaps.is_empty();
+                files.has_old_damage = true;
+            }
             Harm::SingleFile => (files.is_damaged, files.accepted_epoch, files.current_epoch) = (true, -1, -1),
             Harm::RedundantFile => {}
             Harm::Memory => {
