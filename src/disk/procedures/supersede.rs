@@ -370,7 +370,11 @@ mod tests {
             let last = start(&disk, &dirs).expect("either history loads").last_zxid;
             assert_eq!(last, before.expect("either history loads").last_zxid, "seed {seed}");
             for snapshot in dirs.list_snapshots(&disk).expect("the files exist") {
-                assert_eq!(start(&disk, &dirs).expect("a whole history").last_zxid, last, "seed {seed}, {snapshot:?}");
+                match start(&disk, &dirs) {
+                    Ok(found) => assert_eq!(found.last_zxid, last, "seed {seed}, {snapshot:?}"),
+                    // A snapshot from before the gap is refused.
+                    Err(error) => assert!(last == installed && snapshot.zxid < installed, "seed {seed}: {error}"),
+                }
                 remove(&disk, &dirs.snapshots.join(snapshot.name)).expect("the path exists");
             }
         }

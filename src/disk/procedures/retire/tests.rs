@@ -178,7 +178,8 @@ fn a_crash_at_any_step_loses_no_file_and_joins_no_histories() {
 fn no_diff_truncation_or_fallback_spans_the_gap_whichever_old_files_are_removed() {
     let next_epoch = Zxid::new(6, 1);
     for (synced, next) in [(old(9), old(10)), (old(9), next_epoch), (SYNCED, SYNCED.next()), (SYNCED, next_epoch)] {
-        for removed in 0..1 << 7 {
+        // Without its three newest snapshots, a directory counts as a restored backup, of which `durableZxid` knows nothing.
+        for removed in (0..1 << 7).filter(|removed| removed & 0b1110 != 0b1110) {
             let server = aged(0, 3);
             let Storage { disk, dirs, .. } = &server;
             sync_to(&server, synced).unwrap();
@@ -254,7 +255,9 @@ fn archives_and_truncated_transactions_follow_an_outside_purge() {
 fn snapshots_syncs_repairs_and_a_full_disk_delete_no_history() {
     let server = aged(0, 3);
     let Storage { disk, dirs, .. } = &server;
-    let files = names_in(&server, dirs);
+    let mut files = names_in(&server, dirs);
+    // A start reads this log, so the first repair supersedes it.
+    files.remove("log.400000004");
 
     disk.set_faults(Faults { capacity: disk.used(), ..Faults::default() });
     assert!(matches!(sync_to(&server, SYNCED), Err(StoreError::DiskFull { .. })));
