@@ -98,14 +98,14 @@ class Turn(AsyncEnsemble):
     def files(self, n: int) -> int:
         return sum(file.name.startswith(("log.", "snapshot.")) for file in self.members[n].data.glob("version-2/*"))
 
-    async def settle(self) -> int:
-        """Waits until one running member leads and the others follow. Returns the leader."""
+    async def settle(self, *members: int) -> int:
+        """Waits until one of these members leads and the others follow, by default of the running ones. Returns the leader."""
         async def sole_leader() -> int | None:
             for n in self.running:
                 if not self.members[n].is_running:
                     raise ChildProcessError(f"member {n} has exited:\n{self.members[n].tail()}")
 
-            modes = {n: await self.members[n].mode() for n in self.running}
+            modes = {n: await self.members[n].mode() for n in members or self.running}
             others = [n for n, mode in modes.items() if mode != "follower"]
             return others[0] if len(others) == 1 and modes[others[0]] == "leader" else None
 
