@@ -44,7 +44,7 @@ pub(super) fn checksum(body: &[u8]) -> i64 {
 }
 
 /// The zxid in the header of a transaction; `None` if the body is too short for a header.
-pub(in crate::disk) fn zxid_of(body: &[u8]) -> Option<Zxid> {
+pub(crate) fn zxid_of(body: &[u8]) -> Option<Zxid> {
     let header = body.get(..BODY_MIN)?;
     header[12..].first_chunk().map(|zxid| Zxid(i64::from_be_bytes(*zxid)))
 }

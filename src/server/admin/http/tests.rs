@@ -662,24 +662,28 @@ fn the_start_of_a_member_puts_no_uncommitted_transaction_into_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("myid"), "1\n").unwrap();
     let snapshots = || Dirs::new(dir.path(), None).list_snapshots(&RealDisk).unwrap();
-    let mut before = Vec::new();
-    for _ in 0..2 {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let more =
-            format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nserver.1=127.0.0.1:0:{free}:participant");
-        let server = Server::start(&config(dir.path(), &more)).unwrap();
-        let admin = server.admin_address().unwrap();
-        while ask(admin, "GET", "/readyz", &[], &[]).status != 200 {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        if before.is_empty() {
-            before = snapshots();
-        }
-        let fixture = Fixture { server: Some(server), admin, dir: tempfile::tempdir().unwrap(), more };
-        fixture.client(async |client| {
-            let _ = client.create("/node", None, &open(), CreateMode::Persistent).await;
-            client.close().await.unwrap();
-        });
+    let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let more =
+        format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nserver.1=127.0.0.1:0:{}:participant", free());
+
+    let server = Server::start(&config(dir.path(), &more)).unwrap();
+    let admin = server.admin_address().unwrap();
+    while ask(admin, "GET", "/readyz", &[], &[]).status != 200 {
+        std::thread::sleep(Duration::from_millis(10));
     }
+    let before = snapshots();
+    let fixture = Fixture { server: Some(server), admin, dir: tempfile::tempdir().unwrap(), more: more.clone() };
+    fixture.client(async |client| {
+        client.create("/node", None, &open(), CreateMode::Persistent).await.unwrap();
+        client.close().await.unwrap();
+    });
+    drop(fixture);
+
+    // An elected leader would commit the tail, and then write a snapshot. An absent voter prevents the election.
+    let without_quorum = format!("{more}\nserver.2=127.0.0.1:{}:{}:participant", free(), free());
+    let server = Server::start(&config(dir.path(), &without_quorum)).unwrap();
+    assert_eq!(ask(server.admin_address().unwrap(), "GET", "/readyz", &[], &[]).status, 503);
+    server.stop().unwrap();
+
     assert_eq!((before.len(), snapshots()), (1, before));
 }
