@@ -158,7 +158,8 @@ def migrate(ensemble: Operated) -> None:
     for n in (1, 2, 3):
         config = str(ensemble.config(n))
         assert "-Djute.maxbuffer=2000000" in ensemble.run(1, "check", config)
-        assert "the data loads" in ensemble.run(0, "check", config, "-Djute.maxbuffer=2000000")
+        java_flags = ("-Djute.maxbuffer=2000000", "-Djava.net.preferIPv4Stack=true")
+        assert "the data loads" in ensemble.run(0, "check", config, *java_flags)
         ensemble.status(n, 0, "--wait", "--can-stop", str(n))
         ensemble.stop(n)
         ensemble.kinds[n] = "ox"
