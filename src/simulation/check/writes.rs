@@ -94,6 +94,7 @@ impl History {
         let (session, key) = (header.client_id, (header.client_id, header.cxid));
         let is_global = self.tree.sessions().contains_key(&session);
         match refusal(txn) {
+            ErrorCode::OK if self.requests.has_java && loses_session_midway(txn) => {}
             // It takes the place of a request that an observer master has not relayed.
             error if error != ErrorCode::OK && header.cxid < 0 => self.reached.push(Situation::RelayRefused),
             // That depends on the server that the client talks to.
@@ -287,6 +288,12 @@ fn refusal(txn: &Txn<'_>) -> ErrorCode {
     }
 }
 
+/// A Java leader checks the session again for each operation of a multi, while other threads may move or expire it.
+fn loses_session_midway(txn: &Txn<'_>) -> bool {
+    let Txn::Multi(parts) = txn else { return false };
+    parts.iter().any(|(_, part)| matches!(refusal(part), ErrorCode::SESSION_MOVED | ErrorCode::SESSION_EXPIRED))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -298,9 +305,14 @@ mod tests {
 
     /// A history in which a session makes `/a`, sends a write and gets this transaction.
     fn history(write: Write, op: OpCode, txn: &Txn<'_>) -> History {
+        history_beside(false, write, op, txn)
+    }
+
+    fn history_beside(has_java: bool, write: Write, op: OpCode, txn: &Txn<'_>) -> History {
         let mut plan = Plan::example();
         (plan.sessions, plan.has_orphan) = (Sessions::Global, false);
         let mut history = History::new(&plan, first("server.1=10.0.0.1:2888:3888\n"));
+        history.requests.has_java = has_java;
         let create = Write::create("/a".into(), Bytes::new(), CreateKind::Persistent);
         history.issue(SESSION, 1, Issued { write: create, client: 1, connection: 1 });
         history.issue(SESSION, 2, Issued { write, client: 1, connection: 1 });
@@ -332,6 +344,15 @@ mod tests {
 
     fn set(path: &str) -> Txn<'_> {
         Txn::SetData { path: Some(path.into()), data: Some(b""), version: 1 }
+    }
+
+    #[test]
+    fn only_java_may_find_a_session_moved_in_the_middle_of_a_multi() {
+        let write = Write::Multi(vec![Write::Set { path: "/a".into(), data: Bytes::new(), version: -1 }; 2]);
+        let txn = Txn::Multi(vec![(OpCode::SET_DATA, set("/a")), (OpCode::ERROR, failed(ErrorCode::SESSION_MOVED))]);
+
+        assert_eq!(history_beside(true, write.clone(), OpCode::MULTI, &txn).violation, None);
+        assert!(found(write, OpCode::MULTI, &txn).is_some_and(|what| what.contains("should give")));
     }
 
     #[test]
