@@ -109,6 +109,24 @@ def test_outdated_followers_get_the_right_tree(source: str, kind: str, changes_e
         assert all(file.exists() for file in logs)
 
 
+def test_the_tools_tell_a_harmless_gap_from_one_that_java_could_span() -> None:
+    def run(*arguments: object) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([*programs.tool(), *map(str, arguments)], capture_output=True, text=True, check=False)
+
+    with Ensemble(OX3) as ensemble:
+        leave_a_gap(ensemble, changes_epoch=False)
+        ensemble.kill(1)
+        verified = run("txnlog", "verify", ensemble.files(1))
+        assert verified.returncode == 0 and "normal after a SNAP sync" in verified.stdout, verified
+
+        # Java would replay the new log on the old snapshot, even without the old log.
+        for pattern, has_gap in (("log.*", True), ("snapshot.*", False)):
+            for file in sorted(ensemble.files(1).glob(pattern), key=lambda file: int(file.suffix[1:], 16))[:-1]:
+                file.unlink()
+            checked = run("check", "--for-java", "3.9", ensemble.config(1))
+            assert ("could span a gap" in checked.stdout) == has_gap, checked
+
+
 @pytest.mark.java
 def test_the_check_names_the_gap_that_java_spans() -> None:
     with Ensemble(OX3) as ensemble:

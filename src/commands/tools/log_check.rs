@@ -170,11 +170,7 @@ pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], tog
             && first > before
             && !watermark.follows(before, first)
         {
-            let text = format!(
-                "transactions between {before} and {first} are missing: a log was lost or truncated, or a snapshot was restored through \
-                 the admin server at that point"
-            );
-            walk.report.findings.push(Finding::new(Level::Risk, text).category(Category::Gap(before)));
+            walk.report.findings.push(gap(watermark, before, first));
         }
         previous = walk.report.range.map(|(_, last)| last).max(previous);
         time_ms = walk.time_ms;
@@ -193,6 +189,19 @@ pub(super) fn logs_in(dirs: &Dirs, watermark: &Watermark, paths: &[PathBuf], tog
         reports.push(walk.report);
     }
     reports
+}
+
+/// The logs go from `before` to `first`, without the transactions in between.
+fn gap(watermark: &Watermark, before: Zxid, first: Zxid) -> Finding {
+    let is_sync = watermark.sync_between(before, first).is_some_and(|synced| watermark.follows(synced, first));
+    let (level, cause) = if is_sync {
+        (Level::Fine, "this is normal after a SNAP sync, whose snapshot has them")
+    } else {
+        (Level::Risk, "a log was lost or truncated, or a snapshot was restored through the admin server at that point")
+    };
+
+    let text = format!("transactions between {before} and {first} are missing: {cause}");
+    Finding::new(level, text).category(Category::Gap(before))
 }
 
 fn start_of(path: &Path) -> Option<Zxid> {

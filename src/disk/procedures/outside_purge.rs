@@ -51,7 +51,7 @@ impl<D: Disk> Storage<D> {
 
         for archive in archives {
             purge_archive(disk, &archive.existing_dirs(disk, dirs))?;
-            tracing::debug!(archive = archive.name(), "removed an archive, because a later snapshot has been purged");
+            tracing::info!(archive = archive.name(), "removed an archive, because a later snapshot has been purged");
         }
         Ok(())
     }

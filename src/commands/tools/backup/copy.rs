@@ -292,8 +292,8 @@ fn options() -> LogOptions {
 
 pub fn purged_error(first: Zxid, last: Zxid) -> Failure {
     Failure::new(format!(
-        "the logs continue with {first}. The server was restored, or the transactions after {last} have been purged: \
-         begin a new backup"
+        "the logs continue with {first}. The server was restored or had a SNAP sync, or the transactions after \
+         {last} have been purged: begin a new backup"
     ))
 }
 

@@ -202,8 +202,8 @@ impl Release {
         let Some(after) = reach_of_java(config, dirs) else { return Vec::new() };
         let gaps = timeline::scan(dirs, (after, None), |_| Ok(())).map(|scanned| scanned.gaps).unwrap_or_default();
 
-        let remedy = "Java's own files have such gaps too. To rule that out, stop this server, and move the snapshots \
-                      and logs from before the gap to another directory";
+        let remedy = "To close the gap, stop this server, and move both the snapshots and the logs from before it to \
+                      another directory. Java's own SNAP syncs leave such gaps too";
         let warning = |what: &str| {
             let text =
                 format!("{self} could span a gap in the logs, in a DIFF sync or if a snapshot is damaged: {what}");
@@ -213,8 +213,8 @@ impl Release {
     }
 }
 
-/// The zxid before the oldest log that a Java server may read: for a DIFF within `snapshotSizeFactor`, or after one of
-/// the newest snapshots. `None` if there is no log.
+/// The zxid after which a Java server may read the logs: for a DIFF within `snapshotSizeFactor`, or after one of the
+/// newest snapshots. `None` if there is no log.
 fn reach_of_java(config: &Config, dirs: &Dirs) -> Option<Zxid> {
     let (snapshots, logs) = (dirs.list_snapshots(&RealDisk).ok()?, dirs.list_logs(&RealDisk).ok()?);
     let bytes = |dir: &Path, name: &str| dir.join(name).metadata().map_or(0.0, |file| file.len() as f64);
@@ -225,7 +225,7 @@ fn reach_of_java(config: &Config, dirs: &Dirs) -> Option<Zxid> {
         allowed -= bytes(&dirs.logs, &log.name);
         allowed < 0.0 && log.zxid <= fallback
     });
-    beyond_reach.or(logs.first()).map(|log| Zxid(log.zxid.0 - 1))
+    beyond_reach.or(logs.first()).map(|log| Zxid(log.zxid.0 - 1).min(fallback))
 }
 
 impl fmt::Display for Release {
