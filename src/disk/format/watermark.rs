@@ -405,6 +405,11 @@ pub(crate) fn lower_watermark<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) -> Res
 /// Records durably that the snapshot `zxid` of a SNAP sync, whose last transaction is `last`, follows the logs. Replaces
 /// what the file says about their end.
 pub(crate) fn record_sync<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid, last: Zxid) -> Result<(), StoreError> {
+    // A record in a file with bad sectors could not be read back.
+    if read_small(disk, &path_in(dirs), FILE_BYTES_MAX).is_err() {
+        forget(disk, dirs)?;
+    }
+
     let mut links = Watermark::read(disk, dirs).links;
     let link = (last.next(), last);
     links.retain(|other| reach_of(*other) <= last && *other != link);

@@ -221,6 +221,17 @@ fn a_sync_truncates_what_the_leader_lacks() {
 }
 
 #[test]
+fn a_sync_records_its_gap_although_the_old_record_is_unreadable() {
+    let (server, _) = member(0, &Vec::from_iter((1..6).map(old)));
+    let Storage { disk, dirs, .. } = &server;
+    assert!(disk.is_file(&dirs.logs.join(disk::WATERMARK)));
+    disk.set_unreadable(Some(&dirs.logs.join(disk::WATERMARK)));
+    sync_to(&server, SYNCED).unwrap();
+
+    assert_eq!(Vec::from_iter(disk::Watermark::read(disk, dirs).syncs()), [SYNCED]);
+}
+
+#[test]
 fn a_damaged_last_log_does_not_stay_beside_the_leaders_snapshot() {
     let server = aged(0, 3);
     server.disk.install(&server.dirs.log_path(old(4)), vec![1; 100]);
