@@ -197,7 +197,8 @@ impl Client {
         let mut untried = addresses.to_vec();
         let mut failure = None;
         loop {
-            let (candidates, timeout) = (untried.clone(), options.connect_timeout);
+            let candidates = untried.clone();
+            let timeout = options.connect_timeout;
             let socket = match crate::os::threads::run("dial", move || connect_to_any(&candidates, timeout)).await? {
                 Ok(socket) => socket,
                 // A failed handshake says more than the addresses that accept no connection.

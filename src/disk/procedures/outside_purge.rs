@@ -10,7 +10,7 @@ use crate::disk::fs::set_aside::{CUT, SUPERSEDED, remove, superseded};
 use crate::disk::{Archive, Dirs, Disk, SnapshotName, StoreError, read_small, replace_small};
 use crate::wire::proto::Zxid;
 
-/// The file in an archive with the zxid of the snapshot that follows it, if the server has moved the original one away.
+/// The file in an archive with the zxid of the snapshot that follows it, if the server has moved the one in its name.
 pub(super) const SUCCESSOR: &str = "successor";
 
 impl<D: Disk> Storage<D> {

@@ -314,7 +314,9 @@ impl Check<'_> {
         files.adopt_snapshot(zxid);
         files.has_leftovers = is_by_java || has_old_files && files.has_leftovers;
         files.has_old_damage &= has_old_files;
-        (files.durable, files.is_lost, files.is_damaged) = (zxid, false, false);
+        files.durable = zxid;
+        files.is_lost = false;
+        files.is_damaged = false;
         if !has_old_files {
             return files.gaps.clear();
         }

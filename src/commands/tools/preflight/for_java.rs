@@ -216,7 +216,8 @@ impl Release {
 /// The zxid after which a Java server may read the logs: for a DIFF within `snapshotSizeFactor`, or after one of the
 /// newest snapshots. `None` if there is no log.
 fn reach_of_java(config: &Config, dirs: &Dirs) -> Option<Zxid> {
-    let (snapshots, logs) = (dirs.list_snapshots(&RealDisk).ok()?, dirs.list_logs(&RealDisk).ok()?);
+    let snapshots = dirs.list_snapshots(&RealDisk).ok()?;
+    let logs = dirs.list_logs(&RealDisk).ok()?;
     let bytes = |dir: &Path, name: &str| dir.join(name).metadata().map_or(0.0, |file| file.len() as f64);
     let fallback = snapshots.iter().take(RETAIN_MIN).next_back()?.zxid;
 
