@@ -34,6 +34,7 @@ const RELOADABLE: &[&str] = &[
     name::super_digest,
     name::admin_require_administrator,
     name::sasl_super_password,
+    name::session_secret_file,
     name::four_letter_word_whitelist,
     name::slow_request_threshold_ms,
 ];
@@ -93,7 +94,7 @@ impl ReloadMode {
 #[serde(default)]
 pub(crate) struct ReloadReport {
     pub changed: Vec<Change>,
-    /// The other files that had changed: stores, JAAS sections and keytabs.
+    /// The other files that had changed: stores, JAAS sections, keytabs and session secrets.
     pub reloaded: Vec<String>,
     /// The other keys that differ from those of the server's start.
     pub needs_restart: Vec<Change>,

@@ -88,6 +88,12 @@ methods {
     read_only_mode: bool = Key::system("readonlymode.enabled", Truth, "false", Now),
         "Serve read-only clients while there is no quorum. Also enables the four-letter word isro.";
 }
+methods {
+    session_secret_file: Option<PathBuf> = Key::prop("session.secretFile", Path, "", Now),
+        "File with the secrets from which session passwords are derived, the same on all members. Without it, any \
+         client can compute the password of another session, as in Apache ZooKeeper. To set or change it in a running \
+         ensemble, follow Session passwords on the security page.";
+}
 "Limits" {
     max_client_cnxns: i32 = Key::cfg("maxClientCnxns", Int, "60", Now),
         "Maximum connections from one IP address; 0 means unlimited.";

@@ -57,6 +57,7 @@ use crate::policy::guard::{Budget, LimitHits, PrefixRates, Rates};
 use crate::policy::throttle::{LargeRequests, RequestThrottle};
 use crate::security::auth::Policy;
 use crate::security::auth::sasl::Logins;
+use crate::security::auth::session_password::Passwords;
 use crate::state::engine::ConnectionKey;
 use crate::telemetry::metrics::{Provider, Readings};
 use crate::telemetry::talkers;
@@ -202,6 +203,8 @@ pub struct Reactor {
     pub(crate) linearizable: Linearizable,
     /// Whether `stmk` is enabled. Otherwise it is refused without waiting for its argument.
     pub(crate) reads_trace_mask: bool,
+    /// `session.secretFile`.
+    pub(crate) passwords: Arc<Passwords>,
 }
 
 impl Reactor {
@@ -246,6 +249,7 @@ impl Reactor {
             skips_received: true,
             linearizable: Linearizable::default(),
             reads_trace_mask: true,
+            passwords: Arc::default(),
             settings,
         };
         reactor.limit_memory(None);

@@ -2,6 +2,7 @@
 
 use super::{MultiReadLimits, Reactor, Settings};
 use crate::policy::guard::ClientPattern;
+use crate::security::auth::session_password::Passwords;
 use std::sync::Arc;
 
 /// Everything that a reload can change.
@@ -19,6 +20,8 @@ pub(crate) struct LiveSettings {
     pub delays: bool,
     /// `blockedClients`.
     pub blocked: Vec<ClientPattern>,
+    /// `session.secretFile`.
+    pub passwords: Arc<Passwords>,
 }
 
 impl Reactor {
@@ -35,6 +38,7 @@ impl Reactor {
         self.answers_oversize = new.answers_oversize;
         self.multi_read = new.multi_read;
         self.reads_trace_mask = new.reads_trace_mask;
+        self.passwords = new.passwords.clone();
         self.exclusions.configure(&new.blocked);
 
         if has_new_rates || self.pacer.is_enabled != new.delays {

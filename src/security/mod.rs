@@ -8,4 +8,5 @@ pub(crate) mod jaas;
 pub(crate) mod kerberos;
 pub(crate) mod logins;
 mod mechanism;
+pub(crate) mod session_secret;
 pub mod tls;

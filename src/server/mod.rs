@@ -19,6 +19,7 @@ mod peers;
 mod preconditions;
 #[cfg(test)]
 mod sasl_tests;
+mod session_secrets;
 mod start;
 mod stop;
 #[cfg(test)]

@@ -24,8 +24,9 @@ use crate::disk::{Disk, FolderLock, RealDisk, StoreError};
 use crate::member::{Member, Recovered, Settings};
 use crate::os::clock::Clock;
 use crate::security::auth::sasl::Logins;
+use crate::security::auth::session_password::Passwords;
 use crate::security::auth::{Algorithm, Policy};
-use crate::security::logins;
+use crate::security::{logins, session_secret};
 use crate::state::engine::{MemberRules, Rules};
 use crate::state::tree::Tree;
 use crate::wire::proto::{Zxid, path};
@@ -62,7 +63,7 @@ pub(super) struct Started {
 pub(super) fn start(config: &Config, clock: Clock, resources: &mut Resources) -> Result<Started, ServerError> {
     let config = &net::own_names::resolve(config);
     let started = Instant::now();
-    let Security { policy, logins } = Security::load(config)?;
+    let Security { policy, logins, passwords } = Security::load(config)?;
     super::preconditions::check_directories(config)?;
     // Bind the metrics port and start the admin server first, so that probes can connect while the data loads.
     let metrics_page = scrape::listen(config)?;
@@ -83,6 +84,7 @@ pub(super) fn start(config: &Config, clock: Clock, resources: &mut Resources) ->
         admin.as_ref().map(AdminServer::progress).unwrap_or_default(),
     )?;
     resources.driver = Some(driver.clone());
+    driver.session_secrets.set(passwords);
     let (config, storage, zxid) = (&config, snapshotter.storage(), driver.tree.read(Tree::zxid));
 
     // The load has emptied it, if it finished an interrupted save from memory.
@@ -144,15 +146,24 @@ fn log_ready(config: &Config, address: SocketAddr, secure_address: Option<Socket
     );
 }
 
-/// The policy and logins with which clients are authenticated and authorized.
+/// The policy, logins and session passwords with which clients are authenticated and authorized.
 pub(super) struct Security {
     policy: Arc<Policy>,
     logins: Option<Arc<Logins>>,
+    passwords: Arc<Passwords>,
 }
 
 impl Security {
     pub(super) fn load(config: &Config) -> Result<Security, ServerError> {
+        // The file may arrive after the start, so this has the exit code of a temporary failure.
+        let (passwords, warning) = session_secret::load(config)
+            .map_err(|why| ServerError::System { what: "session passwords", error: std::io::Error::other(why) })?;
+        if let Some(warning) = warning {
+            tracing::warn!("{warning}");
+        }
+
         Ok(Security {
+            passwords: Arc::new(passwords),
             policy: Arc::new(policy_of(config)?),
             logins: logins::of_clients(config).map_err(|error| ServerError::login(error.0))?,
         })

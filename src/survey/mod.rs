@@ -12,6 +12,7 @@ mod observer;
 mod peers;
 mod probe;
 mod report;
+mod session_secrets;
 mod sessions;
 mod status;
 #[cfg(test)]
@@ -25,6 +26,7 @@ pub(crate) use probe::{NOT_SERVING, Prober, RESPONSE_TIMEOUT, fields};
 pub(crate) use report::{
     AdminEndpoint, BRIEF_FIELD, DiskSpace, LocalEndpoint, REPORT_REQUEST, Report, Resources, Role, TRIAL_REQUEST,
 };
+pub(crate) use session_secrets::SecretsReport;
 pub(crate) use sessions::{Session, SessionListing, session_id};
 pub(crate) use status::{Health, MemberStatus, Status, failures_tolerated};
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use super::findings::FINDINGS_FIELD;
 use super::four_letter::{self, Response};
 use super::report::{BRIEF_FIELD, REPORT_REQUEST, Report, Role, TRIAL_REQUEST};
+use super::session_secrets::SecretsReport;
 use super::status::Status;
 use crate::config::address_families::look_up;
 use crate::os::dial::connect_to_any;
@@ -49,6 +50,8 @@ impl Prober {
                 && let Some((_, version)) = fields(&ask(b"envi")).find(|(name, _)| *name == "oxkeeper.version")
             {
                 (report.implementation, report.version) = ("oxkeeper".into(), version.into());
+                // Its report is turned off, so its secrets are not known.
+                report.session_secrets = Some(SecretsReport::default());
             }
             let sample =
                 |(zxid, digest): (&str, &str)| Some((i64::from_str_radix(zxid, 16).ok()?, digest.parse().ok()?));

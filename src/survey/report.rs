@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::findings::Findings;
 use super::peers::PeerView;
+use super::session_secrets::SecretsReport;
 use crate::config::Ensemble;
 
 /// Oxkeeper responds with a [`Report`]. Apache ZooKeeper ignores the last byte, as it does a line end, and runs `srvr`.
@@ -62,6 +63,9 @@ pub(crate) struct Report {
     pub refuses_clients: bool,
     /// The members use TLS, and this one answers a [`TRIAL_REQUEST`].
     pub has_quorum_tls: bool,
+    /// `None` if the server has the session passwords of Apache ZooKeeper.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_secrets: Option<SecretsReport>,
     /// The members with which a new TLS connection fails, and why. `None` unless the server was asked, and has answered.
     #[serde(skip)]
     pub failed_handshakes: Option<Vec<(i64, String)>>,

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::findings::Cause;
 use super::observer::ObserverProgress;
 use super::report::{DiskSpace, Report, Role};
+use super::session_secrets::SecretsReport;
 use crate::config::{Ensemble, PeerType};
 use crate::wire::printable::escape;
 use crate::wire::proto::Zxid;
@@ -52,6 +53,7 @@ pub(crate) enum Health {
     /// There is one leader, and every member is synced with it.
     Healthy,
     /// There is a quorum, but a member is down, is sick, lags, runs twice, has other data or has reached a budget.
+    /// Or a member refuses session passwords that are in use.
     Degraded,
     /// There is no quorum.
     Unavailable,
@@ -100,6 +102,8 @@ pub(crate) struct MemberStatus {
     pub digest_matches: Option<bool>,
     pub clients: Option<u64>,
     pub disk: Option<DiskSpace>,
+    /// `None` without `session.secretFile`.
+    pub session_secrets: Option<SecretsReport>,
     /// Why the member is not healthy, or why its row is incomplete.
     pub problem: Option<String>,
     /// The voters whose lines in this member's server list lead to its own host, each with the explanation.
@@ -168,6 +172,7 @@ impl Status {
             _ => summary(&members, leader, failures_tolerated),
         };
         Status { health, summary, leader, failures_tolerated, members, warnings, observers: Vec::new(), ensemble }
+            .with_secrets_compared()
     }
 
     pub(crate) fn member(&self, id: i64) -> Result<&MemberStatus, String> {
@@ -237,6 +242,7 @@ impl From<Report> for MemberStatus {
             zxid: report.zxid.filter(|zxid| *zxid >= 0).map(|zxid| format!("{zxid:#x}")),
             clients: report.clients,
             disk: report.disk,
+            session_secrets: report.session_secrets.clone(),
             report: Some(report),
             ..MemberStatus::default()
         }

@@ -81,7 +81,8 @@ fn text(status: &Status) -> String {
     let rows: Vec<_> = std::iter::once(head.to_vec()).chain(status.members.iter().map(row)).collect();
     let warnings = status.warnings.iter().map(|warning| format!("warning: {warning}"));
     let verdict = format!("{}: {}", json!(status.health).as_str().unwrap_or_default(), status.summary);
-    let notes = status.observers.iter().map(progress).chain(problems(status)).chain(warnings);
+    let notes =
+        status.observers.iter().map(progress).chain(status.secret_notes()).chain(problems(status)).chain(warnings);
     [table(&rows)].into_iter().chain(notes).chain([verdict]).collect::<Vec<_>>().join("\n")
 }
 

@@ -24,8 +24,10 @@ use crate::config::address_families::AddressFamilies;
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
 use crate::os::platform;
+use crate::security::session_secret;
 use crate::server::{DataSummary, certificate_obstacles, dry_run_recovery, dry_run_settings};
 use crate::wire::printable;
+use crate::wire::proto::session::NO_SECRET;
 use for_java::Release;
 
 /// The systemd unit reads this file.
@@ -102,6 +104,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     findings.extend(sign.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
     findings.extend(java_differences(file, &config, &system, &dirs));
     findings.extend(exposures(&config));
+    findings.extend(session_secrets(&config));
     findings.extend(abandoned_staging(&dirs));
     findings.extend(outside_sandbox(file, &config));
     let is_in_use = sign.is_some();
@@ -152,6 +155,18 @@ fn certificates(config: &Config) -> impl Iterator<Item = Finding> {
     let (obstacles, _) = with_warnings(|| certificate_obstacles(config));
     let remedy = "Do not restart this member yet. Correct the stores, and run oxkeeper reload --all";
     obstacles.into_iter().map(move |text| Finding::new(Level::Warning, text).remedy(remedy))
+}
+
+/// The dry run reports a bad file. A step of a rotation is only a note, because scripts check a member before each restart.
+fn session_secrets(config: &Config) -> Option<Finding> {
+    let (passwords, _) = session_secret::load(config).ok().filter(|(passwords, _)| passwords.has_file())?;
+    let names = passwords.names();
+    let text = format!("the session secrets in session.secretFile are: {}", names.join(", "));
+
+    if names.iter().all(|name| name != NO_SECRET) {
+        return Some(note(text));
+    }
+    Some(note(text).remedy("While the file has the line zookeeper, any client can take over another's session"))
 }
 
 fn note(text: impl Into<String>) -> Finding {

@@ -7,6 +7,7 @@ use crate::reactor::keeper::Framing;
 use crate::reactor::read::end_reply;
 use crate::reactor::statistics::client_log::Topic;
 use crate::reactor::{CloseReason, Number, Reactor, Submission, Turn, Wanted};
+use crate::security::auth::session_password::Holder;
 use crate::state::engine::{ConnectionKey, Touch};
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
@@ -14,6 +15,7 @@ use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::records::{ConnectRequest, ConnectResponse};
 use crate::wire::proto::session::{PASSWORD_LEN, SessionId, password};
 use crate::wire::proto::{OpCode, Zxid};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The parameters of a connection that its ConnectRequest has established.
@@ -26,6 +28,8 @@ pub(in crate::reactor) struct Handshake {
     is_new_session: bool,
     requested_ms: i64,
     zxid_floor: i64,
+    /// Set once the client has been sent its password.
+    _holder: Option<Holder>,
 }
 
 impl Handshake {
@@ -117,20 +121,54 @@ impl Reactor {
         }
         let timeout_ms =
             request.timeout_ms.clamp(self.settings.min_session_timeout_ms, self.settings.max_session_timeout_ms);
-        let what = match request.session_id {
-            0 => {
-                self.readings.record(metrics::REQUEST_THROTTLE_QUEUE_TIME_MS, 0);
-                Wanted::NewSession { timeout_ms }
-            }
-            session => Wanted::Resume { session, password: request.password.map(Into::into), timeout_ms },
-        };
         connection.handshake.is_new_session = request.session_id == 0;
         connection.handshake.requested_ms = now_ms;
         // The idle limit uses this timeout from now on, because the client may have to wait for the disk or an
         // election.
         connection.handshake.timeout_ms = timeout_ms;
         connection.state = State::Connecting;
+
+        let remote = connection.remote;
+        let what = if request.session_id == 0 {
+            self.readings.record(metrics::REQUEST_THROTTLE_QUEUE_TIME_MS, 0);
+            Wanted::NewSession { timeout_ms }
+        } else if let Some(resume) = self.check_password(&request, timeout_ms, remote, now_ms) {
+            resume
+        } else {
+            return self.disconnect(number, CloseReason::ReadOnly, turn);
+        };
         turn.submissions.push(Submission { connection: ConnectionKey { reactor: self.id, number }, what });
+    }
+
+    /// Returns what the core gets for a request that resumes a session. In read-only mode, a wrong password gives `None`:
+    /// a member that is cut off may have missed a new secret, so the client must try another one.
+    fn check_password(
+        &mut self,
+        request: &ConnectRequest<'_>,
+        timeout_ms: i32,
+        remote: SocketAddr,
+        now_ms: i64,
+    ) -> Option<Wanted> {
+        let session = request.session_id;
+        if !self.passwords.has_file() {
+            return Some(Wanted::Resume { session, password: request.password.map(Into::into), timeout_ms });
+        }
+        if self.passwords.accepts(session, request.password.unwrap_or_default()) {
+            // The core knows only the passwords of Apache ZooKeeper.
+            return Some(Wanted::Resume { session, password: Some(password(session).into()), timeout_ms });
+        }
+
+        if let Some(withheld) = self.log.pass(Topic::WrongPassword, now_ms) {
+            tracing::warn!(
+                peer = %remote,
+                session = format_args!("{session:#x}"),
+                withheld,
+                "refusing to resume a session: its password matches no line of session.secretFile"
+            );
+        }
+        // The core refuses this like any expired session. Apache ZooKeeper would first close the session's connection,
+        // and the core cannot, because it never learns the id.
+        (!self.mode.is_read_only()).then_some(Wanted::Resume { session: 0, password: None, timeout_ms })
     }
 
     /// Completes the handshake with a ConnectResponse. Returns false if the connection no longer exists.
@@ -153,7 +191,9 @@ impl Reactor {
         if behind {
             connection.queue.push_barrier();
         }
-        connection.put_connect_response(timeout_ms, session, password(session));
+        let (password, holder) = self.passwords.issue(session);
+        connection.handshake._holder = Some(holder);
+        connection.put_connect_response(timeout_ms, session, password);
         if connection.handshake.is_new_session {
             let since_ms = connection.handshake.requested_ms;
             let latency = connection.replied(OpCode::CREATE_SESSION, -1, 0, since_ms, now_ms);

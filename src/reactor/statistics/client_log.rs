@@ -22,6 +22,7 @@ pub(in crate::reactor) enum Topic {
     BadConnectRequest,
     ReadOnlyRefused,
     ClientAhead,
+    WrongPassword,
     ShortHeader,
     Evicted,
     Oversize,

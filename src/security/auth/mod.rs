@@ -13,6 +13,7 @@ pub(crate) mod key;
 pub mod names;
 mod permission_cache;
 pub mod sasl;
+pub(crate) mod session_password;
 mod x500;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The reloadable settings of the reactors: limits, rates, blocks and logins.
+//! The reloadable settings of the reactors: limits, rates, blocks, logins and session passwords.
 
 use super::reactor_settings;
 use crate::config::{Config, LoginModule};
@@ -6,6 +6,7 @@ use crate::os::platform::Memory;
 use crate::policy::guard::ClientPattern;
 use crate::reactor::{LiveSettings, MultiReadLimits, Settings};
 use crate::security::auth::sasl::Logins;
+use crate::security::auth::session_password::Passwords;
 use crate::security::{jaas, logins};
 use crate::server::driver::Driver;
 use crate::server::live::{Part, Reload};
@@ -26,7 +27,7 @@ pub(in crate::server) struct ClientSettings {
     _login_files: Arc<LoginFiles>,
 }
 
-fn live_settings(config: &Config, settings: Settings) -> LiveSettings {
+fn live_settings(config: &Config, settings: Settings, passwords: Arc<Passwords>) -> LiveSettings {
     LiveSettings {
         settings: Arc::new(settings),
         set_watches_max: usize::try_from(config.set_watches_max_bytes()).unwrap_or(0),
@@ -37,6 +38,7 @@ fn live_settings(config: &Config, settings: Settings) -> LiveSettings {
         delays: config.request_rate_delay(),
         // Loading the configuration has checked the list.
         blocked: ClientPattern::parse_list(&config.blocked_clients()).unwrap_or_default(),
+        passwords,
     }
 }
 
@@ -53,7 +55,7 @@ impl ClientSettings {
     pub fn new(config: &Config, settings: Settings, driver: &Arc<Driver>) -> Arc<Self> {
         let this = Arc::new(ClientSettings {
             driver: driver.clone(),
-            current: Mutex::new(live_settings(config, settings)),
+            current: Mutex::new(live_settings(config, settings, driver.session_secrets.current())),
             jaas_section: Mutex::new(jaas::section(config, &config.sasl_server_config).unwrap_or_default()),
             _login_files: LoginFiles::register(&driver.live),
         });
@@ -84,6 +86,7 @@ impl ClientSettings {
 
 impl Part for ClientSettings {
     fn prepare(self: Arc<Self>, reload: &mut Reload) -> Result<(), String> {
+        let passwords = self.driver.session_secrets.prepare(reload)?;
         let config = &*reload.config;
         let old = self.current().settings;
         let name = &config.sasl_server_config;
@@ -113,10 +116,11 @@ impl Part for ClientSettings {
             settings.prefix_rates = old.prefix_rates.clone();
         }
 
-        let new = live_settings(config, settings);
+        let new = live_settings(config, settings, passwords);
         reload.on_commit(move || {
             *locked(&self.jaas_section) = section;
             self.switch(&new);
+            self.driver.session_secrets.set(new.passwords);
         });
         Ok(())
     }

@@ -28,6 +28,7 @@ use super::disk_threads::audit_log::AuditLog;
 use super::live::{Live, Part, Reload};
 use super::locked;
 use super::peers::{Link, Loan};
+use super::session_secrets::SessionSecrets;
 use super::threads::Group;
 use super::tls::MemberStores;
 use super::tree_lock::TreeLock;
@@ -70,6 +71,7 @@ pub(super) struct Driver {
     pub budget: Arc<Budget>,
     /// Set if the members use TLS.
     pub member_stores: OnceLock<Arc<MemberStores>>,
+    pub session_secrets: SessionSecrets,
     /// TLS handshakes in progress.
     pub handshakes: AtomicUsize,
     /// TLS handshakes that have failed since clients began to be served.
@@ -168,6 +170,7 @@ impl Driver {
             live: Arc::new(Live::new(storage.config())),
             budget: Arc::default(),
             member_stores: OnceLock::new(),
+            session_secrets: SessionSecrets::default(),
             handshakes: AtomicUsize::new(0),
             auth_failed: AtomicI64::new(0),
             group: Group::current(),

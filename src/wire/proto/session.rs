@@ -1,10 +1,14 @@
 //! Session ids and passwords. All servers of an ensemble, including Java servers, must compute them in the same way.
+//! With `session.secretFile`, clients get the passwords of `security::auth::session_password` instead.
 
 /// A session id; 0 is never a session.
 pub type SessionId = i64;
 
 /// The length of a session password, in bytes.
 pub const PASSWORD_LEN: usize = 16;
+
+/// The word for the passwords of [`password`], in the file of `session.secretFile` and in the status report.
+pub(crate) const NO_SECRET: &str = "zookeeper";
 
 const SECRET: i64 = 0xB341_5C00;
 const MULTIPLIER: u64 = 0x5_DEEC_E66D;

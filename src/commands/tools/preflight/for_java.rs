@@ -52,6 +52,7 @@ impl Release {
         findings.extend(self.in_server_lines(config, data.map_or(config, |data| &data.config)));
         findings.extend(self.in_tls(config));
         findings.extend(self.in_sasl(config));
+        findings.extend(self.in_sessions(config));
         findings.extend(data.into_iter().flat_map(|data| self.in_data(data)));
         findings
     }
@@ -148,6 +149,13 @@ impl Release {
                 .push(self.error("cannot use a realm in quorum.auth.kerberos.servicePrincipal", "Remove the realm"));
         }
         findings
+    }
+
+    fn in_sessions(self, config: &Config) -> Option<Finding> {
+        let remedy =
+            "Turn the secret off on all members first, with the steps under Session passwords in docs/security.md";
+        let what = "ignores session.secretFile, so clients with passwords from a secret would lose their sessions";
+        config.session_secret_file().map(|_| self.error(what, remedy))
     }
 
     fn in_data(self, data: &DataSummary) -> Vec<Finding> {

@@ -19,6 +19,7 @@ impl World {
             reads_trace_mask: true,
             delays,
             blocked: Vec::new(),
+            passwords: Arc::default(),
         });
     }
 

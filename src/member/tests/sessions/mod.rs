@@ -4,6 +4,7 @@ mod expiry;
 mod holding;
 mod leases;
 mod local_sessions;
+mod passwords;
 
 use super::*;
 

@@ -127,6 +127,7 @@ impl CommandRunner {
             warnings: self.warnings(own_connections),
             has_quorum_tls: driver.live.config().ssl_quorum,
             refuses_clients: !driver.serves_clients(),
+            session_secrets: driver.session_secrets.report(),
             ..Report::default()
         }
     }

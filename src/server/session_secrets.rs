@@ -1,0 +1,64 @@
+//! The session passwords of a running server, their reload, and their part of the status report. The reactors get them
+//! from `clients::reload`. Must not depend on the driver.
+
+use super::live::Reload;
+use super::locked;
+use crate::security::auth::session_password::Passwords;
+use crate::security::session_secret;
+use crate::survey::SecretsReport;
+use std::sync::{Arc, Mutex};
+
+#[derive(Default)]
+pub(super) struct SessionSecrets {
+    current: Mutex<Arc<Passwords>>,
+}
+
+impl SessionSecrets {
+    pub fn current(&self) -> Arc<Passwords> {
+        locked(&self.current).clone()
+    }
+
+    pub fn set(&self, passwords: Arc<Passwords>) {
+        let previous = std::mem::replace(&mut *locked(&self.current), passwords.clone());
+
+        let names = passwords.names();
+        if names != previous.names() {
+            tracing::info!(issues = names[0], accepts = names.join(","), "secrets of session passwords");
+        }
+    }
+
+    /// Reads the file again. A client that is connected would lose its session much later, at its next reconnect, so the
+    /// reload must be forced if it removes the secret of such a client.
+    pub fn prepare(&self, reload: &mut Reload) -> Result<Arc<Passwords>, String> {
+        let current = self.current();
+        let (next, warning) = session_secret::load(&reload.config)?;
+        reload.report.warnings.extend(warning);
+
+        for (name, clients) in current.lost_by(&next) {
+            let loss = format!(
+                "connected clients ({clients}) have session passwords of {name}, which this server would no longer \
+                 accept, so they would lose their sessions when they reconnect"
+            );
+            if !reload.is_forced {
+                return Err(format!(
+                    "{loss}. Keep that line in the file of session.secretFile until they have reconnected, or use --force"
+                ));
+            }
+            reload.report.warnings.push(loss);
+        }
+
+        if next.names() != current.names() {
+            reload.report.reloaded.push(format!("the session secrets: {}", next.names().join(", ")));
+        }
+        Ok(Arc::new(current.followed_by(next)))
+    }
+
+    /// `None` if the server and its clients have only the passwords of Apache ZooKeeper.
+    pub fn report(&self) -> Option<SecretsReport> {
+        let passwords = self.current();
+        let still_held = passwords.still_held();
+
+        let has_secrets = passwords.has_file() || !still_held.is_empty();
+        has_secrets.then(|| SecretsReport { accepted: passwords.names(), still_held: still_held.into_iter().collect() })
+    }
+}
