@@ -115,10 +115,14 @@ pub(crate) struct MemberStatus {
 
 impl Status {
     pub(super) fn standalone(address: String, report: Report) -> Status {
+        let sick = BTreeSet::from_iter(report.findings.sick.iter().copied());
         let member = MemberStatus { address: Some(address), voter: true, healthy: true, ..MemberStatus::from(report) };
+        let member = member.with_findings(&sick);
+        let problem = member.problem.as_ref().map_or_else(String::new, |problem| format!("; {problem}"));
+
         Status {
-            health: if member.is_over_budget() { Health::Degraded } else { Health::Healthy },
-            summary: "a standalone server, without redundancy".into(),
+            health: if member.healthy && !member.is_over_budget() { Health::Healthy } else { Health::Degraded },
+            summary: format!("a standalone server, without redundancy{problem}"),
             leader: None,
             failures_tolerated: Some(0),
             warnings: own_warnings(&member),

@@ -260,3 +260,14 @@ fn a_connection_that_closes_without_a_response_is_tried_again() {
     let prober = Prober { tls: None, timeout: Duration::from_secs(60) };
     assert!(!prober.report(&address).unwrap().role.serves());
 }
+
+#[test]
+fn a_standalone_server_with_a_stalled_disk_is_degraded() {
+    for (sick, health) in [(vec![], Health::Healthy), (vec![(0, Cause::Disk)], Health::Degraded)] {
+        let findings = Findings { sick, ..Findings::default() };
+        let status = Status::standalone("h:1".into(), Report { role: Role::Standalone, findings, ..Report::default() });
+
+        assert_eq!(status.health, health);
+        assert_eq!(status.summary.contains("disk"), health == Health::Degraded, "{}", status.summary);
+    }
+}

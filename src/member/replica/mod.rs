@@ -3,6 +3,7 @@
 
 pub(super) mod digests;
 pub(super) mod divergence;
+mod log_stall;
 pub(super) mod memory;
 mod sequences;
 
@@ -13,6 +14,7 @@ use crate::consensus::zab::History;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
 use digests::Digests;
+use log_stall::LogStall;
 use memory::MemoryCheck;
 use sequences::SequenceWarnings;
 
@@ -23,6 +25,8 @@ pub(super) struct Replica {
     /// The tree holds committed transactions that the log lacks.
     is_tree_ahead: bool,
     pub digests: Digests,
+    /// Used only by a standalone server.
+    pub log_stall: LogStall,
     pub memory: MemoryCheck,
     pub sequences: SequenceWarnings,
 }

@@ -96,6 +96,8 @@ impl<S: SharedTree> Step<'_, S> {
         self.end_role_if_due();
         if let Some(quorum) = self.quorum {
             quorum.disk.observe(self.role.history(), self.role.committed(), self.cx.now.ms());
+        } else {
+            self.replica.log_stall.observe(self.role.history(), self.cx.now.ms());
         }
         self.clients.renew_leases(self.role, &mut self.cx);
     }
@@ -158,6 +160,7 @@ impl<S: SharedTree> Step<'_, S> {
 
     fn tick(&mut self) {
         self.timers.schedule_tick(self.cx.settings, self.cx.now);
+        self.replica.log_stall.report(self.cx.settings.health, self.cx.now);
         self.replica.sequences.review(&self.cx);
 
         // Scrapes may be rare, and a late rotation of the quantiles would forget new samples with the old ones.

@@ -5,7 +5,7 @@ use crate::consensus::zab::Voters;
 use crate::member::clients::lease::Leases;
 use crate::member::quorum::Quorum;
 use crate::member::quorum::failover;
-use crate::member::quorum::health::{self, Health, LearnerFacts};
+use crate::member::quorum::health::{self, Cause, Health, LearnerFacts, Sickness};
 use crate::member::quorum::hold_watch::{self, Activity};
 use crate::member::role::{Leading, Role};
 use crate::member::{Member, Mode, Now, Settings, Status};
@@ -35,7 +35,7 @@ impl Member {
 
     pub fn health(&self, now: Now) -> Health {
         let Some(view @ View { quorum, .. }) = self.view(now) else {
-            return Health { read_age_ms: Some(0), ..Health::default() };
+            return self.standalone_health(now);
         };
         let facts = view.health_facts();
         let (broken, _) = quorum.reports.broken_links(now);
@@ -47,6 +47,14 @@ impl Member {
             election_peers: Some(voters.filter(|id| *id != quorum.me && !broken.contains(id)).collect()),
             read_age_ms: view.leases.read_age_ms(&self.status, now),
         }
+    }
+
+    /// A standalone server never withdraws. Its reads are current, and its clients have no better server.
+    fn standalone_health(&self, now: Now) -> Health {
+        let is_stalled = self.replica.log_stall.is_stalled(self.settings.health, now);
+        let sickness = is_stalled.then_some(Sickness { member: 0, cause: Cause::Disk });
+
+        Health { sick: Vec::from_iter(sickness), read_age_ms: Some(0), ..Health::default() }
     }
 }
 

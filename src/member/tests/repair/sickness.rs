@@ -354,3 +354,45 @@ fn a_leader_whose_disk_hangs_does_not_publish_its_epoch_before_it_is_saved() {
     }
     assert_eq!(world.epochs.current, 1);
 }
+
+#[test]
+fn a_standalone_server_reports_a_hung_disk_and_keeps_its_clients() {
+    let mut world = World::new();
+    let client = world.connect(0);
+    world.create(client, 1, "/a", 0);
+
+    world.advance(2_999);
+    assert!(!is_sick(&world, 0, Cause::Disk));
+
+    let text = logged(|| world.advance(2_000));
+    assert!(is_sick(&world, 0, Cause::Disk));
+    assert_eq!(text.matches("disk is stalled").count(), 1, "{text}");
+    assert_eq!(world.member.health(world.now()).withdrawn, None);
+
+    world.settle();
+    assert!(!is_sick(&world, 0, Cause::Disk));
+    assert_eq!(world.results(client), [(1, ErrorCode::OK)]);
+}
+
+#[test]
+fn a_standalone_server_that_is_idle_busy_or_paused_does_not_blame_its_disk() {
+    let mut world = World::new();
+    world.advance(10_000);
+    assert!(!is_sick(&world, 0, Cause::Disk));
+
+    // The log advances, but never catches up.
+    let client = world.connect(0);
+    world.create(client, 1, "/1", 0);
+    for xid in 2..10 {
+        world.create(client, xid, &format!("/{xid}"), 0);
+        world.advance(500);
+        assert!(!is_sick(&world, 0, Cause::Disk));
+
+        let (oldest, _) = world.unlogged.remove(0);
+        world.input(Input::Logged(oldest));
+    }
+
+    world.stall.wakes(world.now_ms, world.now_ms + 200, world.now_ms + 4_000);
+    world.now_ms += 4_000;
+    assert!(!is_sick(&world, 0, Cause::Disk));
+}
