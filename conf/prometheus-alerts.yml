@@ -45,8 +45,16 @@ groups:
           summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}: the next failure of a voter loses the quorum"
           description: "Run `oxkeeper status` to see which members are down. Do not restart another one."
           runbook: "docs/disaster-recovery.md#find-out-what-is-wrong"
+      # A server restarts when its disk fills up, and again for each attempt to resume. The disk rules outlast a failed scrape.
+      - alert: OxkeeperDiskFull
+        expr: avg_over_time(oxkeeper_disk_full[2m]) > 0.5
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not serve, because its disk is full"
+          description: "The server resumes by itself when there is space. Run `oxkeeper purge`, or enlarge the volume. Never delete logs or snapshots by hand."
+          runbook: "docs/troubleshooting.md#the-disk-is-full"
       - alert: OxkeeperDiskLow
-        expr: oxkeeper_disk_free_bytes / oxkeeper_disk_size_bytes < 0.1
+        expr: last_over_time(oxkeeper_disk_free_bytes[2m]) / last_over_time(oxkeeper_disk_size_bytes[2m]) < 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -54,7 +62,7 @@ groups:
           description: "A server whose disk is full disconnects its clients. Enable autopurge, or run `oxkeeper purge`."
           runbook: "docs/troubleshooting.md#the-disk-is-full"
       - alert: OxkeeperDiskFillsUp
-        expr: predict_linear(oxkeeper_disk_free_bytes[2h], 4 * 3600) < 0 and oxkeeper_disk_free_bytes / oxkeeper_disk_size_bytes < 0.25
+        expr: predict_linear(oxkeeper_disk_free_bytes[2h], 4 * 3600) < 0 and last_over_time(oxkeeper_disk_free_bytes[2m]) / last_over_time(oxkeeper_disk_size_bytes[2m]) < 0.25
         for: 15m
         labels: { severity: critical }
         annotations:
@@ -98,6 +106,7 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value }} outstanding requests"
           description: "Writes arrive faster than the disk or the quorum can commit them. At globalOutstandingLimit the server throttles its clients."
           runbook: "docs/troubleshooting.md#writes-are-slow-or-elections-are-frequent"
+      # The quantile covers ten minutes, so recent writes must be slow too. Java servers have only the mean for that.
       - alert: ZooKeeperSlowWrites
         expr: updatelatency{quantile="0.99"} > 500
         for: 5m
@@ -182,7 +191,7 @@ groups:
           description: "The server has rebuilt its data from its files, or has reconnected. Its log has the reason. Check the machine's memory and the network."
           runbook: "docs/monitoring.md#alerts-and-dashboard"
       - alert: OxkeeperMemberSick
-        expr: oxkeeper_sick > 0
+        expr: oxkeeper_sick > 0 unless on (cluster, namespace, job, instance) oxkeeper_disk_full == 1
         for: 1m
         labels: { severity: warning }
         annotations:

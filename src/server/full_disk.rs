@@ -1,16 +1,20 @@
-//! Answers probes and `oxkeeper status` while the process waits for disk space and has no server.
+//! Answers probes, scrapes and `oxkeeper status` while the process waits for disk space and has no server.
 //! Must not open a data file: the offline tools that free space need the directories.
 
+use super::admin::file_gauges::FileGauges;
 use super::admin::http::serve_probes;
+use super::admin::scrape::{self, Source};
 use super::net::addresses::bind;
 use super::net::limits::Connections;
 use super::net::named_port::NamedPort;
 use super::threads::{Group, JOIN_TIMEOUT, task_thread};
-use super::{ServerError, clients, disk_threads};
+use super::{ServerError, clients, disk_threads, provider_of};
 use crate::config::Config;
 use crate::os::systemd;
-use crate::survey::{DiskSpace, NOT_SERVING, REPORT_REQUEST, Report};
-use crate::telemetry::admin::version;
+use crate::survey::{Cause, DiskSpace, NOT_SERVING, REPORT_REQUEST, Report};
+use crate::telemetry::admin::process::Process;
+use crate::telemetry::admin::{prometheus, version};
+use crate::telemetry::metrics::{self, Readings};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -39,15 +43,19 @@ fn warn(error: ServerError) {
     tracing::warn!(%error, "cannot answer probes while waiting for free space");
 }
 
-/// Holds the admin port and the client ports. They are free when it has been dropped.
+/// Holds the admin port, the metrics ports and the client ports. They are free when it has been dropped.
 struct Responder(Arc<Group>);
 
 impl Responder {
     fn start(config: &Config) -> Result<Responder, ServerError> {
         let config = Arc::new(config.clone());
+        let measured = config.clone();
+        let source = Source::Text(Arc::new(move || metrics_text(&measured)));
+
         let serving = async move {
             tokio::join!(
-                async { serve_probes(&config, REASON).await.map_err(warn) },
+                async { serve_probes(&config, REASON, source.clone()).await.map_err(warn) },
+                async { scrape::serve_without_server(&config, source.clone()).await.map_err(warn) },
                 async { serve(&config, config.client_port_address, config.client_port, None).await.map_err(warn) },
                 async { serve_tls(&config).await.map_err(warn) },
             )
@@ -114,6 +122,24 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, config: &Config
     stream.shutdown().await
 }
 
+/// The counters are 0, as after any restart. The gauges of a serving server are absent.
+fn metrics_text(config: &Config) -> String {
+    let mut readings = Readings::new(provider_of(config));
+    FileGauges::new(config).readings_into(&mut readings);
+
+    readings.set_own(metrics::DISK_FULL, "", 1.0);
+    for cause in Cause::KNOWN {
+        readings.set_own(metrics::SICK, cause.name(), f64::from(cause == Cause::Disk));
+    }
+
+    // The alert for an ensemble without a leader needs this when the disks of all members are full.
+    if config.is_quorum() {
+        readings.set(metrics::QUORUM_SIZE, config.more.ensemble.voters().count() as i64);
+    }
+
+    prometheus::text(&readings, config.metrics_export_jvm_info.then(Process::this).as_ref())
+}
+
 fn report(config: &Config) -> Report {
     let disks = [&config.data_dir, &config.data_log_dir].into_iter().filter_map(|dir| DiskSpace::of(dir));
     Report {
@@ -135,15 +161,18 @@ mod tests {
     use std::net::TcpListener;
 
     #[test]
-    fn probes_name_the_disk_and_the_ports_are_free_afterwards() {
+    fn probes_and_metrics_name_the_disk_and_the_ports_are_free_afterwards() {
         // No other test binds this address, so the ports stay free.
-        let [client, admin] =
-            [(); 2].map(|()| TcpListener::bind("127.0.0.81:0").unwrap()).map(|free| free.local_addr().unwrap());
+        let [client, admin, scraped] =
+            [(); 3].map(|()| TcpListener::bind("127.0.0.81:0").unwrap()).map(|free| free.local_addr().unwrap());
         let text = format!(
-            "dataDir=/nowhere\nclientPortAddress={0}\nadmin.serverAddress={0}\nclientPort={1}\nadmin.serverPort={2}",
+            "dataDir=/\nclientPortAddress={0}\nadmin.serverAddress={0}\nclientPort={1}\nadmin.serverPort={2}\n\
+             metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
+             metricsProvider.httpHost={0}\nmetricsProvider.httpPort={3}",
             client.ip(),
             client.port(),
-            admin.port()
+            admin.port(),
+            scraped.port()
         );
         let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
         let responder = Responder::start(&config).unwrap();
@@ -151,7 +180,12 @@ mod tests {
         assert!(ask(client, "srvr").starts_with(NOT_SERVING) && ask(client, "ruok").is_empty());
         let [live, ready] = ["livez", "readyz"].map(|route| ask(admin, &format!("GET /{route} HTTP/1.0\r\n\r\n")));
         assert!(live.contains(" 200 ") && ready.contains(" 503 ") && ready.contains(REASON), "{live}{ready}");
+        for address in [admin, scraped] {
+            let page = ask(address, "GET /metrics HTTP/1.0\r\n\r\n");
+            assert!(page.contains("\noxkeeper_disk_full 1") && page.contains("\noxkeeper_disk_free_bytes{"), "{page}");
+            assert!(!page.contains("\nuptime "), "the dashboard counts this server as serving");
+        }
         drop(responder);
-        [client, admin].iter().for_each(|address| drop(bind(*address).unwrap()));
+        [client, admin, scraped].iter().for_each(|address| drop(bind(*address).unwrap()));
     }
 }

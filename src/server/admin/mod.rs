@@ -2,6 +2,7 @@
 //! reactors, and must not depend on `clients`.
 
 pub(super) mod command_runner;
+pub(super) mod file_gauges;
 mod health;
 pub(super) mod http;
 mod listener;

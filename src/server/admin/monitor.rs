@@ -3,9 +3,9 @@
 //! per batch. So the request path updates no shared metric.
 
 use super::command_runner::{Output, Worker, listing};
-use super::{memory_watch, set_aside};
+use super::file_gauges::FileGauges;
+use super::memory_watch;
 use crate::config::Config;
-use crate::disk::Dirs;
 use crate::disk::procedures::LoadTimes;
 use crate::member::{Member, Mode};
 use crate::reactor::{CatchUps, Reactor, ReactorStats};
@@ -15,14 +15,13 @@ use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
 use crate::state::tree::{SEQUENCE_RESERVE, Tree};
-use crate::survey::{DiskSpace, Findings, failures_tolerated};
+use crate::survey::{Findings, failures_tolerated};
 use crate::telemetry::admin::process::{Process, open_fds};
 use crate::telemetry::admin::prometheus;
 use crate::telemetry::log_output;
 use crate::telemetry::metrics::{self, Provider, Readings};
 use std::collections::HashSet;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -39,12 +38,9 @@ pub struct Monitor {
     shows_process: bool,
     /// Whether a client port may use TLS.
     serves_tls: bool,
-    /// `backup.metricsFile`.
-    backup_file: Option<PathBuf>,
     /// `observerMasterPort`.
     serves_observers: bool,
-    /// `dataDir` and `dataLogDir`, with their labels.
-    dirs: [(&'static str, PathBuf); 2],
+    files: FileGauges,
     pub(in crate::server) driver: Arc<Driver>,
     pub(in crate::server) disk_metrics: Arc<DiskMetrics>,
     /// The metric keys of earlier collections, without their values, so that a key stays once it has been exported.
@@ -65,12 +61,6 @@ struct ReactorSample {
     catch_ups: CatchUps,
 }
 
-/// The value of the only sample in the file that `backup --metrics-file` writes.
-fn last_backup(file: &Path) -> Option<u64> {
-    let bytes = file.is_file().then(|| crate::disk::read_small(&crate::disk::RealDisk, file, 4096))?.ok()?;
-    String::from_utf8_lossy(&bytes).lines().find(|line| !line.starts_with('#'))?.rsplit(' ').next()?.parse().ok()
-}
-
 impl Monitor {
     /// Also records the startup metrics in `loaded`.
     pub fn new(config: &Config, driver: Arc<Driver>, disk_metrics: Arc<DiskMetrics>, loaded: LoadTimes) -> Arc<Self> {
@@ -80,9 +70,8 @@ impl Monitor {
             provider: provider_of(config),
             shows_process: config.metrics_export_jvm_info,
             serves_tls: config.may_serve_tls(),
-            backup_file: config.backup_metrics_file(),
             serves_observers: config.observer_master_port > 0,
-            dirs: [("data", config.data_dir.clone()), ("log", config.data_log_dir.clone())],
+            files: FileGauges::new(config),
             driver,
             disk_metrics,
             keys: Mutex::new(Readings::new(provider_of(config))),
@@ -104,12 +93,8 @@ impl Monitor {
         for (state, bytes) in [("allocated", process.heap_used), ("active", process.heap_committed)] {
             readings.set_own(metrics::HEAP_BYTES, state, bytes as f64);
         }
-        for (label, disk) in self.dirs.iter().filter_map(|(label, dir)| Some((label, DiskSpace::of(dir)?))) {
-            readings.set_own(metrics::DISK_FREE_BYTES, label, disk.free_bytes as f64);
-            readings.set_own(metrics::DISK_SIZE_BYTES, label, disk.size_bytes as f64);
-        }
-        let [(_, data), (_, log)] = &self.dirs;
-        readings.set_own(metrics::SET_ASIDE_HISTORIES, "", set_aside::count(&Dirs::new(data, Some(log))) as f64);
+        self.files.readings_into(&mut readings);
+        readings.set_own(metrics::DISK_FULL, "", 0.0);
         let health = HealthView::of(&self.driver);
         health.put_metrics(&mut readings);
         if let Some(failures) = self.driver.member(|member| redundancy(member, &health.findings)) {
@@ -120,9 +105,6 @@ impl Monitor {
         }
         if let Some(ratio) = memory_watch::resources(self.driver.budget.memory()).limit_ratio() {
             readings.set_own(metrics::MEMORY_LIMIT_RATIO, "", ratio);
-        }
-        if let Some(file) = &self.backup_file {
-            readings.set_own(metrics::BACKUP_VERIFIED_TIMESTAMP_SECONDS, "", last_backup(file).unwrap_or(0) as f64);
         }
         readings.set_own(metrics::LOG_LINES_DROPPED_TOTAL, "", log_output::dropped_lines() as f64);
         let dropped_events = self.driver.audit.as_ref().map_or(0, |audit| audit.dropped());

@@ -11,7 +11,7 @@ use crate::server::net::endpoint::Endpoint;
 use crate::server::net::named_port::NamedPort;
 use crate::server::tls::Https;
 use crate::server::{ServerError, task_thread};
-use crate::telemetry::admin::prometheus::CONTENT_TYPE;
+use crate::telemetry::admin::prometheus::{CONTENT_TYPE, filtered};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
@@ -42,6 +42,23 @@ enum Answer {
     Options,
     /// An error status with an empty body.
     Refused(StatusCode),
+}
+
+/// Where the metrics come from.
+#[derive(Clone)]
+pub(in crate::server) enum Source {
+    Server(Arc<Monitor>),
+    /// Renders the metrics of a process that has no server.
+    Text(Arc<dyn Fn() -> String + Send + Sync>),
+}
+
+impl Source {
+    async fn scrape(self, names: HashSet<String>) -> io::Result<Body> {
+        match self {
+            Source::Server(monitor) => monitor.scrape(names).await.map(Body::new),
+            Source::Text(render) => Ok(filtered(render(), &names).into()),
+        }
+    }
 }
 
 /// A bound port, and its TLS side if it has one.
@@ -92,16 +109,27 @@ pub fn start(ports: Vec<Port>, monitor: Arc<Monitor>) -> Result<SocketAddr, Serv
     for Port(listener, address, https) in ports {
         tracing::info!(%address, https = https.as_ref().map(|_| true), "serving Prometheus metrics at /metrics");
         https.iter().for_each(|https| https.register(&monitor.driver.live, None));
-        tasks.push(LISTENER.serve(listener, Router::new().fallback(respond).with_state(monitor.clone()), https));
+        let routes = Router::new().fallback(respond).with_state(Source::Server(monitor.clone()));
+        tasks.push(LISTENER.serve(listener, routes, https));
     }
 
     task_thread("metrics", async { JoinSet::from_iter(tasks).join_all().await }).map(|()| first)
 }
 
-async fn respond(State(monitor): State<Arc<Monitor>>, method: Method, uri: Uri) -> Response {
+/// Serves the metrics ports of a process that cannot start its server yet.
+pub(in crate::server) async fn serve_without_server(config: &Config, source: Source) -> Result<(), ServerError> {
+    let routes = Router::new().fallback(respond).with_state(source);
+    let ports = listen(config)?.into_iter().flatten();
+
+    let tasks = ports.map(|Port(listener, _, https)| LISTENER.serve(listener, routes.clone(), https));
+    JoinSet::from_iter(tasks).join_all().await;
+    Ok(())
+}
+
+pub(super) async fn respond(State(source): State<Source>, method: Method, uri: Uri) -> Response {
     match answer(&method, uri.path(), uri.query().unwrap_or("")) {
-        Answer::Readings(names) => match monitor.scrape(names).await {
-            Ok(output) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::new(output)).into_response(),
+        Answer::Readings(names) => match source.scrape(names).await {
+            Ok(body) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], body).into_response(),
             Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into_response(),
         },
         Answer::Options => [(header::ALLOW, "GET, HEAD, POST, TRACE, OPTIONS")].into_response(),

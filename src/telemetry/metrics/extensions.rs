@@ -85,6 +85,9 @@ own! {
     MEMORY_CHECK_HOLD_SECONDS = "oxkeeper_memory_check_hold_seconds", Gauge, "", "Longest hold of the tree's lock in the last completed memory check";
     QUORUM_CHECKSUM_ERRORS_TOTAL = "oxkeeper_quorum_checksum_errors_total", Counter, "", "Quorum connections that were closed for a wrong checksum";
     CONNECTIONS_CLOSED_TOTAL = "oxkeeper_connections_closed_total", Counter, "reason", "Client connections that the server has closed";
+    DISK_FULL = "oxkeeper_disk_full", Gauge, "", "1 while this server does not serve, because it waits for free disk space";
+    SIZE_LIMIT_RATIO = "oxkeeper_size_limit_ratio", Gauge, "kind",
+        "Share of jute.maxbuffer: the largest data, children or ephemerals of a session; the last request or reply above 0.8 in ten minutes";
 }
 
 impl Own {

@@ -4,6 +4,7 @@ use super::routes::text;
 use super::{AdminServer, Shared, address, admin_listener};
 use crate::config::Config;
 use crate::server::admin::health::HealthView;
+use crate::server::admin::scrape::{self, Source};
 use crate::server::threads::blocking;
 use crate::server::{ServerError, locked};
 use crate::survey::LOADING;
@@ -62,13 +63,20 @@ fn readiness(shared: &Shared) -> Response {
     }
 }
 
-/// Serves the admin port of a process that cannot start its server yet: `/livez` succeeds, and every other route says
-/// why.
-pub(in crate::server) async fn serve_probes(config: &Config, why: &'static str) -> Result<(), ServerError> {
+/// Serves the admin port of a process that cannot start its server yet: `/livez` and `/metrics` succeed, and every
+/// other route says why.
+pub(in crate::server) async fn serve_probes(
+    config: &Config,
+    why: &'static str,
+    metrics: Source,
+) -> Result<(), ServerError> {
     let Some((endpoint, https)) = AdminServer::endpoint(config)? else { return Ok(()) };
     let (listener, _) = address::bind(&endpoint, &config.admin_server_address).map_err(ServerError::Admin)?;
-    let routes =
-        Router::new().route("/livez", get(|| async { ok() })).fallback(move || async move { not_serving(why) });
+    let routes = Router::new()
+        .route("/livez", get(|| async { ok() }))
+        .route("/metrics", get(scrape::respond))
+        .fallback(move || async move { not_serving(why) })
+        .with_state(metrics);
     admin_listener(Some(IDLE_TIMEOUT)).serve(listener, routes, https).await;
     Ok(())
 }
