@@ -81,7 +81,7 @@ const RULES: &[(&str, &str)] = &[
     ("commands::dev", "wire config os telemetry::log_output telemetry::logging server commands::cli"),
     (
         "commands::tools",
-        "wire config disk telemetry::admin consensus::membership state server commands::terminal client security \
+        "wire config disk telemetry::admin consensus::membership survey state server commands::terminal client security \
          telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect os os::threads",
     ),
     (

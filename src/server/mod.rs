@@ -31,6 +31,7 @@ mod tree_lock;
 pub(crate) use crate::member::recovery_advice;
 pub use admin::http::AdminRefused;
 pub use disk_threads::restart::start_over;
+pub(crate) use disk_threads::restart::waiting_server;
 pub(crate) use dry_run::{DataSummary, describe_choice, describe_dispute, dry_run_recovery, dry_run_settings};
 pub use full_disk::wait_for_space;
 pub use guard::ServerGuard;

@@ -64,6 +64,8 @@ pub enum Category {
     Configuration,
     /// A guard that a start would meet, or a choice that it would carry out.
     Prediction,
+    /// The disk is full or stalled. The data is not affected.
+    Disk,
     /// A problem without a harmless explanation.
     Fault,
     /// An incomplete write. A crash and a server that is still writing look the same.

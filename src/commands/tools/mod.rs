@@ -5,6 +5,7 @@
 //! Must not depend on reactors, nor on the server, except for its dry run of startup.
 
 mod backup;
+mod disk_trouble;
 mod doctor;
 mod history;
 mod in_use;

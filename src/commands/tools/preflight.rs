@@ -12,11 +12,11 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use tracing_subscriber::layer::SubscriberExt;
 
-use super::in_use;
 use super::log_check::{Category, Finding, Level};
 use super::output::{Failure, Output};
 use super::tool_disk::abandoned_staging;
 use super::user::User;
+use super::{disk_trouble, in_use};
 use crate::commands::tools::installation::{
     default_config, is_read_only_for_unit, is_service, is_unit_config, parse_path,
 };
@@ -25,7 +25,7 @@ use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
 use crate::disk::{Dirs, process_scan};
 use crate::os::platform;
 use crate::security::session_secret;
-use crate::server::{DataSummary, certificate_obstacles, dry_run_recovery, dry_run_settings};
+use crate::server::{DataSummary, certificate_obstacles, dry_run_recovery, dry_run_settings, waiting_server};
 use crate::wire::printable;
 use crate::wire::proto::session::NO_SECRET;
 use for_java::Release;
@@ -107,7 +107,10 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     findings.extend(session_secrets(&config));
     findings.extend(abandoned_staging(&dirs));
     findings.extend(outside_sandbox(file, &config));
-    let is_in_use = sign.is_some();
+    findings.extend(disk_trouble::lack_of_space(&dirs));
+    findings.extend(disk_trouble::stall(&config, &dirs));
+    // A server that waits for space has its ports, but no lock.
+    let is_in_use = sign.is_some() || waiting_server(&dirs).is_some();
     // The packages' unit does not run as root, even if the server that it replaces does.
     let stays_root = args.user.is_none() && is_in_use && !is_service(file) && is_served_by_root(&config);
     let user = if stays_root { None } else { other_user(args, &config, &mut findings) };

@@ -1,11 +1,12 @@
 //! `oxkeeper purge`: removes snapshots and logs that no recovery needs, as `org.apache.zookeeper.server.PurgeTxnLog`.
 
 use std::collections::HashMap;
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 
 use clap::Args;
 
+use super::disk_trouble;
 use super::output::{Failure, Output, print_diagnostic};
 use crate::commands::tools::installation::{default_config, names_config, parse_path};
 use crate::disk::{self, Archive, Dirs, RETAIN_MIN, RealDisk};
@@ -52,11 +53,25 @@ pub fn run(args: &Purge, out: &mut Output) -> Result<u8, Failure> {
         writeln!(out, "{}", serde_json::json!({ "removed": removed }))?;
         return Ok(0);
     }
+    if purged.logs.is_empty() && purged.snapshots.is_empty() {
+        explain_no_removal(&dirs, count);
+    }
     for path in removed {
         let changed = changed.get(&path).map(String::as_str).unwrap_or_default();
         writeln!(out, "Removing file: {changed}\t{}", path.display())?;
     }
     Ok(0)
+}
+
+/// Cron mails any output, so a scheduled purge stays silent unless the disk is full.
+fn explain_no_removal(dirs: &Dirs, count: usize) {
+    let text = format!("no snapshot or log was removed: the newest {count} snapshots and their logs are always kept");
+
+    if !disk_trouble::lack_of_space(dirs).is_empty() {
+        print_diagnostic(&format!("{text}. The disk is full: remove other programs' files, or enlarge the volume"));
+    } else if std::io::stderr().is_terminal() {
+        print_diagnostic(&text);
+    }
 }
 
 fn target_dirs(args: &Purge) -> Result<Dirs, Failure> {

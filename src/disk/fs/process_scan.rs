@@ -104,6 +104,18 @@ pub(crate) fn apache_process(dirs: &Dirs) -> Option<(u32, Vec<String>)> {
     command_lines().find(|(pid, _)| !own.contains(pid) && matches!(claim(*pid, dirs), Claim::Named(_)))
 }
 
+/// A server that has this environment variable, and whose arguments name the directories or their configuration.
+pub(crate) fn server_with_variable(name: &str, dirs: &Dirs) -> Option<u32> {
+    let has_variable = |pid| platform::environment(pid).iter().any(|entry| entry.split('=').next() == Some(name));
+    let names_dirs = |pid, argument: &String| {
+        let named = configured_dirs(pid, argument).unwrap_or_else(|| vec![argument.clone()]);
+        named.iter().any(|dir| is_one_of(dirs, pid, dir) == Some(true))
+    };
+
+    let mut servers = command_lines().filter(|(pid, _)| is_server(*pid) && has_variable(*pid));
+    servers.find(|(pid, arguments)| arguments.iter().skip(1).any(|it| names_dirs(*pid, it))).map(|(pid, _)| pid)
+}
+
 /// The id and the command line of every other process.
 pub(crate) fn command_lines() -> impl Iterator<Item = (u32, Vec<String>)> {
     processes().filter_map(|pid| Some((pid, command_line(pid)?)))

@@ -3,7 +3,7 @@
 use super::lost_files::USE_LOST_FILE;
 use crate::config::Config;
 use crate::disk::procedures::REBUILD_TREE;
-use crate::disk::{Dirs, FolderLock, StoreError};
+use crate::disk::{Dirs, FolderLock, StoreError, process_scan};
 use crate::os::clock::Clock;
 use crate::os::platform;
 use crate::server::ServerError;
@@ -70,6 +70,12 @@ pub(in crate::server) fn wait_for_space<G>(config: &Config, while_waiting: impl 
             return tracing::info!("starting again with little free space");
         }
     }
+}
+
+/// The id of the process that waits for space in these directories, if this user may inspect it. The variable stays set
+/// when the wait has ended, but the server then has the lock.
+pub(crate) fn waiting_server(dirs: &Dirs) -> Option<u32> {
+    process_scan::server_with_variable(DISK_WAS_FULL, dirs).filter(|_| !FolderLock::is_taken(&dirs.snapshots))
 }
 
 /// The size of the smaller volume.

@@ -14,7 +14,7 @@ use clap::Args;
 use super::log_check::{self, Category, Finding, Level, LogReport, TORN_TAIL};
 use super::output::{Failure, Output};
 use super::tool_disk::config_argument;
-use super::{OWNERS, in_use, path_exists, unreadable};
+use super::{OWNERS, disk_trouble, in_use, path_exists, unreadable};
 use crate::commands::tools::installation::{default_config, parse_path};
 use crate::disk::markers::Markers;
 use crate::disk::{
@@ -85,7 +85,7 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
         }
         let mut of_start = super::preflight::examine(&args.dir, &args.properties, loads_data);
         of_start.retain(|finding| !report.findings.contains(finding));
-        if of_start.iter().any(|it| it.level == Level::Warning && it.category != Category::Prediction) {
+        if of_start.iter().any(|it| it.level == Level::Warning && !affects_serving(it)) {
             let text = "the verdict is about the data, but `oxkeeper check` has warnings about this configuration";
             of_start.push(Finding::new(Level::Fine, text));
         }
@@ -96,13 +96,20 @@ fn examined(args: &Doctor) -> Result<Report, Failure> {
                 category: Category::Configuration,
                 ..finding
             },
-            _ if finding.category == Category::Prediction => finding,
+            _ if affects_serving(&finding) => finding,
             // The verdict is about the data, and whether a server starts and serves.
             _ => Finding { level: Level::Fine, ..finding },
         });
         report.findings.extend(of_start);
+    } else {
+        report.findings.extend(disk_trouble::lack_of_space(&dirs));
     }
     Ok(report)
+}
+
+/// Whether a warning of `oxkeeper check` says that a server does not serve, or would not.
+fn affects_serving(finding: &Finding) -> bool {
+    matches!(finding.category, Category::Prediction | Category::Disk)
 }
 
 /// Runs all checks on the data directories.
