@@ -118,6 +118,7 @@ impl Member {
         readings.merge(&self.metrics.readings);
         self.clients.engine.count_into(readings);
         self.replica.memory.readings_into(readings);
+        self.replica.sizes.readings_into(self.settings.frame_max, readings);
         if self.role.mode().serves() {
             readings.set(metrics::CONNECTION_DROP_PROBABILITY, self.clients.intake.throttle.drop_chance());
         }

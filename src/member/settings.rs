@@ -49,6 +49,8 @@ impl HealthTimes {
 pub struct Settings {
     /// The number of reactors.
     pub reactors: u16,
+    /// `jute.maxbuffer`.
+    pub frame_max: usize,
     /// The longest string or buffer in a request.
     pub field_max: usize,
     pub times: Times,
@@ -140,6 +142,7 @@ impl Settings {
         let budget_bytes = usize::try_from(config.memory_budget_mb).unwrap_or(0).saturating_mul(1 << 20);
         Settings {
             reactors,
+            frame_max: size(config.jute_max_buffer),
             field_max: size(config.jute_max_buffer).saturating_add(size(config.jute_extra_size)),
             times,
             health: HealthTimes::new(config, times),

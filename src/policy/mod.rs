@@ -4,4 +4,5 @@
 //! depend on any layer but `wire`.
 
 pub mod guard;
+pub(crate) mod size_limit;
 pub mod throttle;

@@ -6,6 +6,7 @@ pub(super) mod divergence;
 mod log_stall;
 pub(super) mod memory;
 mod sequences;
+mod sizes;
 
 use super::SharedTree;
 use super::clients::Clients;
@@ -17,6 +18,7 @@ use digests::Digests;
 use log_stall::LogStall;
 use memory::MemoryCheck;
 use sequences::SequenceWarnings;
+use sizes::SizeWarnings;
 
 #[derive(Default)]
 pub(super) struct Replica {
@@ -29,6 +31,7 @@ pub(super) struct Replica {
     pub log_stall: LogStall,
     pub memory: MemoryCheck,
     pub sequences: SequenceWarnings,
+    pub sizes: SizeWarnings,
 }
 
 /// How far this member's data reaches.

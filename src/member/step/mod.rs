@@ -162,6 +162,7 @@ impl<S: SharedTree> Step<'_, S> {
         self.timers.schedule_tick(self.cx.settings, self.cx.now);
         self.replica.log_stall.report(self.cx.settings.health, self.cx.now);
         self.replica.sequences.review(&self.cx);
+        self.replica.sizes.review(&self.cx);
 
         // Scrapes may be rare, and a late rotation of the quantiles would forget new samples with the old ones.
         self.cx.metrics.readings.turn(self.cx.now.ms());

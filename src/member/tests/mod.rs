@@ -13,6 +13,7 @@ mod repair;
 mod roles;
 mod sequences;
 mod sessions;
+mod size_limit;
 mod statistics;
 
 use super::*;

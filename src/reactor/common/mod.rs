@@ -15,6 +15,7 @@ use super::statistics::client_log::ClientLog;
 use super::watches::WatchTable;
 use super::watches::events::WatcherCounts;
 use crate::state::tree::Change;
+use crate::telemetry::metrics::Readings;
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -47,6 +48,11 @@ impl Common {
             totals: Totals::default(),
             log: ClientLog::default(),
         })
+    }
+
+    /// Adds the gauges of the packets that were near `jute.maxbuffer`.
+    pub fn readings_into(&self, now_ms: i64, readings: &mut Readings) {
+        self.log.near_limit.readings_into(now_ms, readings);
     }
 
     /// Whether any change may have a recipient. The caller holds the tree's write lock.

@@ -158,7 +158,7 @@ impl Reactor {
             statistics::count_read_output(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
         }
         if size > SMALL_REPLY {
-            self.log.large_replies.check(connection, Some(op), size, path, now_ms);
+            self.log.check_reply(connection, Some(op), size, self.settings.frame_max, path, now_ms);
             connection.usage.consume_grant();
             connection.activity.mark_progress();
             connection.reading.note_large_reply();

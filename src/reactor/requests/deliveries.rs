@@ -72,7 +72,7 @@ impl Reactor {
                     let latency = connection.replied(op, xid, zxid.0, since_ms, now_ms);
                     self.stats.count(latency);
                     self.log.slow.check_latency(&self.settings, connection, op, xid, None, latency, now_ms);
-                    self.log.large_replies.check(connection, Some(op), answer.len(), || None, now_ms);
+                    self.log.check_reply(connection, Some(op), answer.len(), self.settings.frame_max, || None, now_ms);
                     if !answer.is_empty() {
                         statistics::count_read_output(&mut self.readings, &mut self.stats, op, answer, latency, now_ms);
                     }
@@ -166,7 +166,14 @@ impl Reactor {
                 audited.record(&self.settings, delivered, turn);
             }
             self.log.slow.check_latency(&self.settings, connection, op, xid, path.as_deref(), latency, now_ms);
-            self.log.large_replies.check(connection, Some(op), reply.len(), || path.as_deref(), now_ms);
+            self.log.check_reply(
+                connection,
+                Some(op),
+                reply.len(),
+                self.settings.frame_max,
+                || path.as_deref(),
+                now_ms,
+            );
         }
         if close {
             self.withheld.release(number);

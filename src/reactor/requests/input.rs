@@ -10,12 +10,14 @@ use crate::reactor::limits::pacing;
 use crate::reactor::limits::work::{self, ITERATION_WORK, REQUEST_WORK};
 use crate::reactor::limits::{Limits, TIGHT_INPUT};
 use crate::reactor::messages::Delivery;
+use crate::reactor::statistics::near_limit::{Direction, Packet};
 use crate::reactor::watches::set_watches::is_set_watches;
 use crate::reactor::{
     CloseReason, LANE_MAX, Number, OUTPUT_SOFT_MAX, Reactor, Turn, is_submitted, keeper, op_of, statistics,
 };
 use crate::state::tree::Tree;
 use crate::telemetry::metrics;
+use crate::telemetry::talkers::path_of;
 use crate::wire::proto::{ErrorCode, OpCode};
 
 /// The most bytes of requests that are buffered for a client that is not reading its replies.
@@ -407,6 +409,10 @@ impl Reactor {
                     self.settings.throttle.stale_latency_check && waited_ms > i64::from(connection.timeout_ms());
                 self.readings.add(metrics::STALE_REQUESTS, i64::from(stale));
             }
+            let packet = Packet { direction: Direction::Request, op, bytes: length };
+            let path = || path_of(op?, frame.get(8..)?);
+            self.log.near_limit.check(connection, packet, self.settings.frame_max, path, now_ms);
+
             used += 4 + length;
             self.pacer.proceeded(number);
             self.work.add(REQUEST_WORK + length.max(write_work.min(ITERATION_WORK)));

@@ -2,12 +2,14 @@
 //! messages are written under the tree's read lock. A message's `withheld` field counts those suppressed before it.
 
 use super::large_replies::LargeReplies;
+use super::near_limit::{Direction, NearLimit, Packet};
 use super::slow::SlowRequests;
 use crate::policy::throttle::{LogLimiter, TooManyLargeRequests};
 use crate::reactor::common::Lock;
 use crate::reactor::connection::handshake::hint_of;
-use crate::reactor::{CloseReason, Number, Reactor, Turn};
+use crate::reactor::{CloseReason, Connection, Number, Reactor, Turn};
 use crate::telemetry::metrics;
+use crate::wire::proto::OpCode;
 use std::sync::Arc;
 
 /// The shortest time between two messages of one topic.
@@ -42,7 +44,8 @@ impl Topic {
 pub(in crate::reactor) struct ClientLog {
     limiters: Arc<Lock<[LogLimiter; Topic::COUNT]>>,
     pub slow: SlowRequests,
-    pub large_replies: LargeReplies,
+    large_replies: LargeReplies,
+    pub near_limit: NearLimit,
 }
 
 impl Default for ClientLog {
@@ -51,6 +54,7 @@ impl Default for ClientLog {
             limiters: Arc::new(Lock::new([const { LogLimiter::new(INTERVAL_MS) }; Topic::COUNT])),
             slow: SlowRequests::default(),
             large_replies: LargeReplies::default(),
+            near_limit: NearLimit::default(),
         }
     }
 }
@@ -59,6 +63,21 @@ impl ClientLog {
     /// If a message may be logged now, returns how many of its topic were suppressed since the last one.
     pub(in crate::reactor) fn pass(&mut self, topic: Topic, now_ms: i64) -> Option<u64> {
         self.limiters.with(|limiters| limiters[topic as usize].pass(now_ms))
+    }
+
+    /// Logs a reply that is near `limit`, or too large for a client's default. `op` is `None` for a watch event.
+    #[inline]
+    pub(in crate::reactor) fn check_reply<'a>(
+        &mut self,
+        to: &Connection,
+        op: Option<OpCode>,
+        bytes: usize,
+        limit: usize,
+        path: impl Fn() -> Option<&'a str>,
+        now_ms: i64,
+    ) {
+        self.large_replies.check(to, op, bytes, &path, now_ms);
+        self.near_limit.check(to, Packet { direction: Direction::Reply, op, bytes }, limit, &path, now_ms);
     }
 }
 

@@ -2,6 +2,7 @@
 //! disconnects at every retry, and its error does not name the znode (`ClientCnxnSocket.readLength`). Must not change
 //! what is sent.
 
+use crate::policy::size_limit::shortened;
 use crate::reactor::Connection;
 use crate::reactor::common::Lock;
 use crate::reactor::watches::hash_of;
@@ -13,11 +14,9 @@ const FRAME_BYTES_MAX: usize = 0xfffff + size_of::<i32>();
 /// In each interval, a server logs at most [`LINES_MAX`] lines, and only one for the same operation and path.
 const INTERVAL_MS: i64 = 60_000;
 const LINES_MAX: usize = 10;
-/// A longer path is truncated in the log.
-const PATH_BYTES_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
-struct Lines {
+pub(super) struct Lines {
     /// The operation, the hash of the path and the time of each recent line.
     logged: Vec<(Option<OpCode>, u64, i64)>,
     withheld: u64,
@@ -25,8 +24,8 @@ struct Lines {
 
 impl Lines {
     /// If this line may be logged, returns how many were suppressed before it.
-    fn pass(&mut self, op: Option<OpCode>, hash: u64, now_ms: i64) -> Option<u64> {
-        self.logged.retain(|(.., at_ms)| now_ms - at_ms < INTERVAL_MS);
+    pub(super) fn pass(&mut self, op: Option<OpCode>, hash: u64, interval_ms: i64, now_ms: i64) -> Option<u64> {
+        self.logged.retain(|(.., at_ms)| now_ms - at_ms < interval_ms);
         if self.logged.len() >= LINES_MAX || self.logged.iter().any(|line| (line.0, line.1) == (op, hash)) {
             self.withheld += 1;
             return None;
@@ -60,9 +59,9 @@ impl LargeReplies {
 
     #[cold]
     fn log(&mut self, to: &Connection, op: Option<OpCode>, bytes: usize, path: Option<&str>, now_ms: i64) {
-        let path = path.map(|path| &path[..path.floor_char_boundary(PATH_BYTES_MAX)]);
+        let path = path.map(shortened);
         let hash = path.map_or(0, hash_of);
-        let Some(withheld) = self.0.with(|lines| lines.pass(op, hash, now_ms)) else { return };
+        let Some(withheld) = self.0.with(|lines| lines.pass(op, hash, INTERVAL_MS, now_ms)) else { return };
 
         tracing::warn!(
             peer = %to.remote,

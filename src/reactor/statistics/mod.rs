@@ -4,6 +4,7 @@
 pub(super) mod auditing;
 pub(super) mod client_log;
 mod large_replies;
+pub(super) mod near_limit;
 mod slow;
 pub(super) mod top_talkers;
 

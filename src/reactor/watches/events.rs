@@ -179,7 +179,7 @@ impl Reactor {
             } else {
                 output.end().extend_from_slice(frame);
             }
-            self.log.large_replies.check(connection, None, frame.len(), || Some(event.path), now_ms);
+            self.log.check_reply(connection, None, frame.len(), self.settings.frame_max, || Some(event.path), now_ms);
             connection.tally.bytes += frame.len() as u64;
             connection.stats.sent += 1;
             self.stats.sent += 1;

@@ -335,9 +335,10 @@ impl Driver {
         self.lock().member.readings().add(counter, 1);
     }
 
-    /// Adds the metrics of the core, of the log's queue and of closed connections.
+    /// Adds the metrics of the core, of the log's queue, of closed connections and of large packets.
     pub fn readings_into(&self, readings: &mut Readings) {
         self.closes.readings_into(readings);
+        self.common.readings_into(self.clock.now_ms(), readings);
         let mut state = self.lock();
         state.member.readings_into(self.now(), self.tree.read(Tree::zxid), readings);
         readings.set_own(metrics::QUEUE_LENGTH, "log", state.log.entries.len() as f64);

@@ -17,6 +17,7 @@ mod quota;
 mod recent_changes;
 mod restore;
 mod sequences;
+mod sizes;
 mod verify;
 mod walk;
 
@@ -34,6 +35,7 @@ pub use quota::{Exceeded, Quota};
 pub(crate) use recent_changes::PastChange;
 pub use restore::RestoreError;
 pub(crate) use sequences::{SEQUENCE_RESERVE, is_sequence_exhausted};
+pub(crate) use sizes::{Bulk, SizeScan};
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) use verify::Flip;
 pub(crate) use verify::Verification;
