@@ -2,6 +2,8 @@
 # most of the rules also work for Java servers. See docs/monitoring.md.
 # The annotation runbook names the section of the manual that says what to do. The packages install it in /usr/share/doc/oxkeeper.
 # An ensemble is the servers with the same labels cluster, namespace and job. The first two may be absent.
+# A rule with `for` looks back for less than that time. Otherwise it would fire minutes after a short incident has ended.
+# The rules need Prometheus 2.26, and a scrape at least every 30 s.
 groups:
   - name: oxkeeper
     rules:
@@ -108,7 +110,7 @@ groups:
           runbook: "docs/troubleshooting.md#writes-are-slow-or-elections-are-frequent"
       # The quantile covers ten minutes, so recent writes must be slow too. Java servers have only the mean for that.
       - alert: ZooKeeperSlowWrites
-        expr: updatelatency{quantile="0.99"} > 500
+        expr: updatelatency{quantile="0.99"} > 500 and on (cluster, namespace, job, instance) (histogram_quantile(0.99, rate(oxkeeper_commit_seconds_bucket[3m])) > 0.5 or rate(updatelatency_sum[3m]) / rate(updatelatency_count[3m]) > 100)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -116,7 +118,7 @@ groups:
           description: "Compare oxkeeper_fsync_seconds (the local disk) with quorum_ack_latency (the other members)."
           runbook: "docs/troubleshooting.md#writes-are-slow-or-elections-are-frequent"
       - alert: OxkeeperSlowDisk
-        expr: histogram_quantile(0.99, sum by (le, cluster, namespace, job, instance) (rate(oxkeeper_fsync_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (le, cluster, namespace, job, instance) (rate(oxkeeper_fsync_seconds_bucket[3m]))) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -153,7 +155,7 @@ groups:
           description: "Each client connection needs one file descriptor. At the limit, new connections are refused. Raise LimitNOFILE (ulimit -n)."
           runbook: "docs/troubleshooting.md#clients"
       - alert: ZooKeeperConnectionsRejected
-        expr: rate(connection_rejected[5m]) > 0
+        expr: rate(connection_rejected[3m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -161,7 +163,7 @@ groups:
           description: "The server has reached maxClientCnxns, maxCnxns or the connection throttle."
           runbook: "docs/troubleshooting.md#clients"
       - alert: ZooKeeperSessionsExpire
-        expr: rate(stale_sessions_expired[5m]) > 1
+        expr: rate(stale_sessions_expired[3m]) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -271,8 +273,8 @@ groups:
           description: "Writes that would exceed the quota are rejected with QuotaExceeded."
           runbook: "docs/troubleshooting.md#writes-fail-with-quotaexceeded-or-throttledop"
       - alert: OxkeeperRefusesRequests
-        expr: sum by (cluster, namespace, job, instance, limit) (rate(oxkeeper_refused_total[5m])) > 0
-        for: 2m
+        expr: sum by (cluster, namespace, job, instance, limit) (rate(oxkeeper_refused_total[2m])) > 0
+        for: 3m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} rejects {{ $value | humanize }} requests per second because of a {{ $labels.limit }} limit"
