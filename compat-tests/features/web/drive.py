@@ -346,6 +346,7 @@ try:
         os.kill(SERVER_PID, signal.SIGTERM)
         browser.until("the trouble", lambda: "not responding" in browser.text("#trouble"))
         need(browser.text("#mode") == "no response", browser.text("#mode"))
+        need(browser.text("#t-nodes") == "–" and browser.text("#load.stale"), "old figures look current")
     check("no-answer", no_answer)
 finally:
     browser.end()

@@ -100,3 +100,38 @@ fn the_alert_rules_use_only_exported_metrics() {
         }
     }
 }
+
+/// The seconds in a duration such as `5m`.
+fn seconds(duration: &str) -> u64 {
+    let (number, unit) = duration.split_at(duration.len() - 1);
+    let unit = match unit {
+        "m" => 60,
+        "h" => 3_600,
+        _ => panic!("{duration} has an unknown unit"),
+    };
+    number.parse::<u64>().unwrap() * unit
+}
+
+#[test]
+fn a_short_incident_leaves_a_rate_before_its_alert_fires() {
+    for rule in include_str!("../../../conf/prometheus-alerts.yml").split("- alert: ").skip(1) {
+        let field = |name| rule.lines().find_map(|line| line.trim().strip_prefix(name));
+        let (Some(query), Some(wait)) = (field("expr: "), field("for: ")) else { continue };
+
+        for call in query.split("rate(").skip(1) {
+            let window = call.split(['[', ']']).nth(1).unwrap();
+            assert!(seconds(window) < seconds(wait), "{query} looks back for {window}, and waits for {wait}");
+        }
+        assert!(!query.contains("quantile=") || query.contains("rate("), "{query} looks back for ten minutes");
+    }
+}
+
+#[test]
+fn no_figure_of_the_dashboard_outlasts_its_source() {
+    let dashboard: serde_json::Value =
+        serde_json::from_str(include_str!("../../../conf/grafana-dashboard.json")).unwrap();
+
+    for panel in dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat") {
+        assert_eq!(panel["targets"][0]["instant"], true, "{}", panel["title"]);
+    }
+}

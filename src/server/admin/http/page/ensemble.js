@@ -1,5 +1,5 @@
 // The parts of the page that show the whole ensemble, the latency percentiles and the largest subtrees.
-import { bytes, clear, count, credentials, el, get, table } from "./parts.js";
+import { bytes, clear, count, credentials, el, get, markStale, poll, table } from "./parts.js";
 
 const $ = (id) => document.getElementById(id);
 const number = (text) => el("div", { class: "num" }, text);
@@ -24,11 +24,12 @@ function memberCard(member, ownId) {
 }
 
 export async function lookAtEnsemble() {
-  const { status, own_id: ownId, error } = await get("api/ensemble").catch((failure) => ({ error: failure.message }));
+  const { status, own_id: ownId, error } = await poll("api/ensemble").catch((failure) => ({ error: failure.message }));
   const health = status?.health ?? "unknown";
   const summary = status?.summary ?? error;
   Object.assign($("health"), { hidden: !status || health === "healthy", className: health });
-  clear($("health")).append(el("span", {}, `${health === "degraded" ? "The ensemble is degraded" : health === "unknown" ? "The state is unknown" : "There is no quorum"}: ${summary}.`));
+  const subject = ownId === null ? "server" : "ensemble";
+  clear($("health")).append(el("span", {}, `${health === "degraded" ? `The ${subject} is degraded` : health === "unknown" ? "The state is unknown" : "There is no quorum"}: ${summary}.`));
   clear($("members")).append(
     el("p", {}, el("span", { class: `badge ${health === "healthy" ? "serving" : "down"}` }, health), " ", summary),
     el("ul", {}, ...(status?.members ?? []).map((member) => memberCard(member, ownId))),
@@ -38,7 +39,8 @@ export async function lookAtEnsemble() {
 // ---- latency ----------------------------------------------------------------------------------
 
 export async function lookAtLatency() {
-  const latency = await get("api/latency").catch(() => null);
+  const latency = await poll("api/latency").catch(() => null);
+  markStale(!latency, "latency");
   if (!latency) return;
   const ms = (value) => number(value === null ? "–" : value < 1 ? "< 1" : count(value));
   const rows = latency.rows.map((row) => [row.name, ms(row.p50), ms(row.p90), ms(row.p99), ms(row.p999)]);

@@ -1,7 +1,7 @@
 // The page of the admin server: asks the server what it knows and draws it. No library, nothing from elsewhere.
 import { Chart } from "./chart.js";
 import { lookAtEnsemble, lookAtLatency, lookAtSubtrees } from "./ensemble.js";
-import { bytes, clear, count, credentials, duration, el, fixed, get, moment, pairs, table } from "./parts.js";
+import { bytes, clear, count, credentials, duration, el, fixed, markStale, moment, pairs, poll, table } from "./parts.js";
 import { startTree } from "./tree.js";
 
 const commands = document.querySelector("meta[name=commands]").content;
@@ -64,6 +64,11 @@ function drawLoad() {
   $("t-connections").textContent = count(last.connections);
 }
 
+/** A server that does not serve has no current load, and its tree may be outdated. */
+function clearTiles() {
+  for (const figure of document.querySelectorAll(".tile b")) figure.textContent = "–";
+}
+
 // ---- who this is ------------------------------------------------------------------------------
 
 function drawHead({ serving: hasRole, guard, sickness, set_aside: setAside, zxid, server_stats: srvr, peer_state: peer }) {
@@ -117,7 +122,7 @@ let sortBy = "packets_received", reversed = false;
 async function lookAtConnections() {
   const address = () => "api/connections?" + new URLSearchParams({ filter: $("connections-filter").value.trim(), sort: sortBy, reversed });
   const asked = address();
-  const answer = await get(asked);
+  const answer = await poll(asked);
   // Something else may be wanted by now.
   if (asked === address()) drawConnections(answer);
 }
@@ -188,31 +193,52 @@ function drawWatches(summary) {
 let since = 0;
 async function look() {
   try {
-    const now = await get(`api/overview?since=${since}`);
+    const now = await poll(`api/overview?since=${since}`);
     takeHistory(now.history);
     since = samples.length ? samples[samples.length - 1].at_ms : 0;
     drawHead(now);
     drawLoad();
     drawSettings(now);
     drawDisk(now);
+    if (!now.serving) clearTiles();
+    markStale(false, "load", "disk");
+    markStale(!now.serving, "subtrees", "tree");
     $("trouble").hidden = true;
   } catch (error) {
-    $("trouble").textContent = `The server is not responding: ${error.message}`;
-    $("trouble").hidden = false;
-    $("mode").textContent = "no response";
-    $("mode").className = "badge down";
+    drawTrouble(error);
   }
+}
+
+function drawTrouble(error) {
+  // The server responds with 503 while it loads its data or waits for disk space.
+  const responds = error.status === 503;
+  const why = error.message.replace(/^not serving: /, "");
+  $("trouble").textContent = `The server is not ${responds ? "serving" : "responding"}: ${why}`;
+  $("trouble").hidden = false;
+  $("guard").hidden = true;
+
+  $("mode").textContent = responds ? "not serving" : "no response";
+  $("mode").className = "badge down";
+  document.title = `${location.host} ${$("mode").textContent} · Oxkeeper`;
+
+  $("peer").textContent = "";
+  $("zxid").textContent = $("uptime").textContent = "–";
+  clearTiles();
+  markStale(true, "load", "disk", "subtrees", "tree");
 }
 
 async function lookCloser() {
   try {
     await lookAtConnections();
-    top = await get("api/top", credentials).catch(() => null);
+    top = await poll("api/top", credentials).catch(() => null);
     // This is the uptime of the process. That of `server_stats` restarts with each election, as in Apache ZooKeeper.
     $("uptime").textContent = top ? duration(top.uptime_ms) : "–";
     drawTalkers();
-    drawWatches(await get("api/watches"));
-  } catch { /* `look` says it. */ }
+    drawWatches(await poll("api/watches"));
+    markStale(false, "connections", "talkers", "watches");
+  } catch {
+    markStale(true, "connections", "talkers", "watches");
+  }
 }
 
 /** Asks again and again, but not while nobody sees the page. */

@@ -6,11 +6,22 @@ export const credentials = {};
 /** Shows control characters, which could reorder the text around them, as the server's other outputs do. */
 const printable = (text) => text.replace(/(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu, (c) => `\\u{${c.codePointAt(0).toString(16)}}`);
 
-export async function get(path, headers = {}) {
-  const answer = await fetch(path, { headers, cache: "no-store" });
+/** A frozen server leaves a request open, and the page would go on showing its last answer. */
+const POLL_TIMEOUT_MS = 10000;
+
+export async function get(path, headers = {}, signal = null) {
+  const answer = await fetch(path, { headers, signal, cache: "no-store" });
   const text = await answer.text();
-  if (!answer.ok) throw new Error(text.trim() || answer.statusText);
+  if (!answer.ok) throw Object.assign(new Error(text.trim() || answer.statusText), { status: answer.status });
   return JSON.parse(text);
+}
+
+/** Like `get`, for figures that the page keeps current. */
+export const poll = (path, headers = {}) => get(path, headers, AbortSignal.timeout(POLL_TIMEOUT_MS));
+
+/** Dims the sections with these ids, and labels them as not current. */
+export function markStale(isStale, ...ids) {
+  for (const id of ids) document.getElementById(id).classList.toggle("stale", isStale);
 }
 
 export function el(name, attributes = {}, ...children) {
