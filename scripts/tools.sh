@@ -74,6 +74,12 @@ helm_program() {
     command -v helm || { prefix="$(from_conda helm kubernetes-helm)" && echo "$prefix/bin/helm"; }
 }
 
+# prometheus_program: Prometheus, from conda-forge.
+prometheus_program() {
+    local prefix
+    command -v prometheus || { prefix="$(from_conda prometheus prometheus)" && echo "$prefix/bin/prometheus"; }
+}
+
 # kubernetes_programs: the directory with kube-apiserver, kube-controller-manager, etcd, Helm and Prometheus, from conda-forge.
 kubernetes_programs() {
     local prefix
