@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::config::{Config, ConfigError, SystemProperties};
+
 /// The path that the manual and the units use.
 const STANDARD_CONFIG: &str = "/etc/zookeeper/zoo.cfg";
 const DEBIAN_CONFIG: &str = "/etc/zookeeper/conf/zoo.cfg";
 const SERVICE_CONFIG_DIR: &str = "/etc/zookeeper";
+/// The `dataDir` of a server that was started without arguments.
+const QUICK_START_DATA: &str = "./data";
 const UNIT: &str = "oxkeeper.service";
 /// A file in a later directory replaces one of the same name in an earlier one.
 const UNIT_DIRS: [&str; 3] = ["/usr/lib/systemd/system", "/run/systemd/system", "/etc/systemd/system"];
@@ -16,6 +20,22 @@ const UNIT_DIRS: [&str; 3] = ["/usr/lib/systemd/system", "/run/systemd/system", 
 pub(super) fn default_config() -> PathBuf {
     let chosen = std::env::var_os("ZOOCFGDIR").map(|dir| Path::new(&dir).join("zoo.cfg"));
     chosen.filter(|file| may_exist(file)).unwrap_or_else(installed_config)
+}
+
+/// The data of a command that names none: the default zoo.cfg, or else that of a server without a configuration.
+pub(super) fn default_source() -> PathBuf {
+    let config = default_config();
+    if !may_exist(&config) && is_quick_start(QUICK_START_DATA.as_ref()) { QUICK_START_DATA.into() } else { config }
+}
+
+/// Whether this is the data of a server without a configuration. A directory with a `myid` belongs to a member.
+pub(super) fn is_quick_start(path: &Path) -> bool {
+    path == Path::new(QUICK_START_DATA) && path.join("version-2").is_dir() && !may_exist(&path.join("myid"))
+}
+
+/// Loads a zoo.cfg, or the built-in configuration for its data directory.
+pub(super) fn load_config(path: &Path, system: &SystemProperties) -> Result<Config, ConfigError> {
+    if is_quick_start(path) { Config::embedded(system) } else { Config::load(path, system) }
 }
 
 /// Parses a path argument. Where the standard zoo.cfg does not exist, its path stands for the installed one.

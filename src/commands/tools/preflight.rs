@@ -18,7 +18,7 @@ use super::tool_disk::abandoned_staging;
 use super::user::User;
 use super::{disk_trouble, in_use};
 use crate::commands::tools::installation::{
-    default_config, is_read_only_for_unit, is_service, is_unit_config, parse_path,
+    default_source, is_quick_start, is_read_only_for_unit, is_service, is_unit_config, load_config, parse_path,
 };
 use crate::config::address_families::AddressFamilies;
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties};
@@ -35,8 +35,8 @@ const SERVICE_ENVIRONMENT: &str = "/etc/default/oxkeeper";
 
 #[derive(Debug, Default, clap::Args)]
 pub struct Check {
-    /// The configuration file [default: the installed zoo.cfg]
-    #[arg(default_value_os_t = default_config(), hide_default_value = true, value_parser = parse_path, value_name = "zoo.cfg")]
+    /// The configuration file [default: the installed zoo.cfg, or the built-in one for ./data]
+    #[arg(default_value_os_t = default_source(), hide_default_value = true, value_parser = parse_path, value_name = "zoo.cfg")]
     file: PathBuf,
     /// A system property that the server will get. SERVER_JVMFLAGS and JVMFLAGS are read too; for a file in
     /// /etc/zookeeper, also from /etc/default/oxkeeper
@@ -94,7 +94,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     let file = &args.file;
     let system = own_properties(file, &args.properties);
     AddressFamilies::adopt_from(&system);
-    let config = match Config::load(file, &system) {
+    let config = match load_config(file, &system) {
         Ok(config) => config,
         Err(error) => return (vec![Finding::new(Level::Risk, error.to_string())], None),
     };
@@ -102,6 +102,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     let sign = in_use::evidence(&dirs);
     let mut findings: Vec<_> = config.more.notes.iter().filter_map(finding_of).collect();
     findings.extend(sign.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
+    findings.extend(is_quick_start(file).then(|| note("this checks a server that is started without a zoo.cfg")));
     findings.extend(java_differences(file, &config, &system, &dirs));
     findings.extend(exposures(&config));
     findings.extend(session_secrets(&config));
@@ -123,7 +124,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     let (settings, logged) = with_warnings(|| dry_run_settings(effective, is_in_use));
     if let Some(user) = user.filter(|_| settings.is_ok()) {
         let as_user = |level, why| Finding::new(level, format!("as user id {}: {why}", user.id));
-        let attempt = || (Config::load(file, &system).err(), with_warnings(|| dry_run_settings(effective, is_in_use)));
+        let attempt = || (load_config(file, &system).err(), with_warnings(|| dry_run_settings(effective, is_in_use)));
         if let Ok((unreadable, (settings, warnings))) = user.run(attempt) {
             // The file may be a draft that will be installed elsewhere.
             let level = if is_service(file) { Level::Risk } else { Level::Warning };
@@ -235,7 +236,7 @@ fn java_differences(file: &Path, config: &Config, system: &SystemProperties, dir
     let mut merged = system.clone();
     java.iter().for_each(|(key, property)| merged.set(key, &property.value, "the Java server"));
     merged.notes.extend(java.notes);
-    let as_java = match Config::load(file, &merged) {
+    let as_java = match load_config(file, &merged) {
         Ok(as_java) => as_java,
         Err(error) => return vec![Finding::new(Level::Risk, format!("with the options of process {pid}: {error}"))],
     };

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::disk_trouble;
 use super::output::{Failure, Output, print_diagnostic};
-use crate::commands::tools::installation::{default_config, names_config, parse_path};
+use crate::commands::tools::installation::{default_source, names_config, parse_path};
 use crate::disk::{self, Archive, Dirs, RETAIN_MIN, RealDisk};
 
 const USAGE: &str = "\
@@ -22,8 +22,8 @@ PurgeTxnLog dataLogDir [snapDir] -n count
 #[derive(Debug, Args)]
 pub struct Purge {
     /// A zoo.cfg, or the transaction log directory (dataLogDir, or dataDir if that is not set).
-    /// Default: the installed zoo.cfg.
-    #[arg(default_value_os_t = default_config(), hide_default_value = true, value_parser = parse_path)]
+    /// Default: the installed zoo.cfg, or ./data.
+    #[arg(default_value_os_t = default_source(), hide_default_value = true, value_parser = parse_path)]
     data_log_dir: PathBuf,
     /// The snapshot directory (dataDir), if it is separate.
     snap_dir: Option<PathBuf>,

@@ -18,7 +18,7 @@ use super::same_history::SourceEnd;
 use super::series::Series;
 use crate::commands::connect::ConnectArgs;
 use crate::commands::output_file::{self, Readers};
-use crate::commands::tools::installation::{default_config, parse_path};
+use crate::commands::tools::installation::{default_source, parse_path};
 use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
 use crate::commands::tools::timeline::base_for;
 use crate::commands::tools::{in_use, keep_private, parse_zxid, path_exists, refuse_without_log, resolve_dirs};
@@ -47,7 +47,7 @@ const SERVER_HELP: &str = "Ask the first of these servers that responds for the 
 #[command(mut_arg("server", |server| server.conflicts_with("zxid").help(SERVER_HELP)))]
 pub struct Backup {
     /// The data directory of the server (dataDir), or its zoo.cfg. The server may be running. If this is left
-    /// out, the installed zoo.cfg is used.
+    /// out, the installed zoo.cfg or ./data is used.
     #[arg(value_parser = parse_path)]
     dir: PathBuf,
     /// A new directory, or an existing backup of the same server, which is then continued.
@@ -79,7 +79,7 @@ pub struct Backup {
 
 impl Backup {
     fn source(&self) -> PathBuf {
-        if self.backup.is_some() { self.dir.clone() } else { default_config() }
+        if self.backup.is_some() { self.dir.clone() } else { default_source() }
     }
 
     fn destination(&self) -> &Path {

@@ -11,7 +11,7 @@ use super::copy::HistoryCopy;
 use super::destination::Destination;
 use super::log_end::end_of_live_copy;
 use super::manifest::Manifest;
-use crate::commands::tools::installation::{default_config, names_config, parse_path};
+use crate::commands::tools::installation::{default_source, is_quick_start, load_config, names_config, parse_path};
 use crate::commands::tools::output::{Failure, Output, parse_time, print_diagnostic, rfc3339};
 use crate::commands::tools::timeline::{Timeline, base_for, last_zxid};
 use crate::commands::tools::{configured_dirs, new_dirs, parse_zxid, refuse_without_log, resolve_dirs};
@@ -33,8 +33,8 @@ pub struct RestoreArgs {
     backup: PathBuf,
     /// The data directory to create (dataDir), or a zoo.cfg that names dataDir and dataLogDir. They must not contain
     /// data, except with --replace.
-    /// Default: the installed zoo.cfg.
-    #[arg(default_value_os_t = default_config(), hide_default_value = true, value_parser = parse_path)]
+    /// Default: the installed zoo.cfg, or ./data.
+    #[arg(default_value_os_t = default_source(), hide_default_value = true, value_parser = parse_path)]
     dir: PathBuf,
     /// The directory for the restored transaction logs, if it is separate (dataLogDir).
     #[arg(long)]
@@ -156,10 +156,10 @@ pub fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failure> {
 /// The configuration of the server whose data `--replace` replaces. A member must be able to pass the data on.
 fn config_to_replace(file: &Path) -> Result<Config, Failure> {
     let refusal = |why: &str| Failure::new(format!("{}: {why}. Nothing was changed", file.display()));
-    if !file.is_file() {
+    if !file.is_file() && !is_quick_start(file) {
         return Err(refusal("with --replace, name the server's zoo.cfg"));
     }
-    let config = Config::load(file, &SystemProperties::default()).map_err(|error| refusal(&error.to_string()))?;
+    let config = load_config(file, &SystemProperties::default()).map_err(|error| refusal(&error.to_string()))?;
     if config.is_quorum() && !config.more.my_id.is_some_and(|id| config.more.ensemble.may_lead(id)) {
         return Err(refusal("this member is not a voter, or has weight 0, and cannot lead: use another member"));
     }

@@ -15,7 +15,7 @@ use super::log_check::{self, Category, Finding, Level, LogReport, TORN_TAIL};
 use super::output::{Failure, Output};
 use super::tool_disk::config_argument;
 use super::{OWNERS, disk_trouble, in_use, path_exists, unreadable};
-use crate::commands::tools::installation::{default_config, parse_path};
+use crate::commands::tools::installation::{default_source, parse_path};
 use crate::disk::markers::Markers;
 use crate::disk::{
     Archive, Dirs, Disk, DryDisk, Fresh, LogName, RETAIN_MIN, RealDisk, RecoverOptions, Recovered, SUPERSEDED,
@@ -34,8 +34,8 @@ const ZXID_COUNTER_NEAR: u32 = 0xf000_0000;
 #[derive(Debug, Args)]
 pub struct Doctor {
     /// The data directory: dataDir, its version-2, or the zoo.cfg that names it, which is then checked as by `check`.
-    /// Default: the installed zoo.cfg.
-    #[arg(default_value_os_t = default_config(), hide_default_value = true, value_parser = parse_path)]
+    /// Default: the installed zoo.cfg, or ./data.
+    #[arg(default_value_os_t = default_source(), hide_default_value = true, value_parser = parse_path)]
     dir: PathBuf,
     /// The directory of the transaction logs, if it is separate (dataLogDir).
     #[arg(long)]

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
 
-use super::source::{Source, is_within, parse_moment};
+use super::source::{Source, is_within, parse_since, parse_until};
 use crate::commands::cli::permissions;
 use crate::commands::tools::output::{Failure, Output, print_diagnostic, rfc3339};
 use crate::commands::tools::parse_zxid;
@@ -28,11 +28,12 @@ pub(crate) struct History {
     /// Leave out the descendants of the znode.
     #[arg(long)]
     no_children: bool,
-    /// Leave out earlier changes: RFC 3339 (2026-11-22T08:50:20Z), ms since 1970, or a time ago (15m, 2h, 1d).
-    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    /// Leave out earlier changes: a date in UTC (2026-11-22), RFC 3339 (2026-11-22T08:50:20Z), ms since 1970, or a time
+    /// ago (15m, 2h, 1d).
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<i64>,
-    /// Leave out later changes.
-    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    /// Leave out later changes. A date includes that day.
+    #[arg(long, value_name = "TIME", value_parser = parse_until)]
     until: Option<i64>,
     /// Leave out the changes up to and including this transaction.
     #[arg(long, value_name = "ZXID", value_parser = parse_zxid)]

@@ -16,7 +16,7 @@ pub(super) struct Source {
     /// The znode, such as /app.
     #[arg(value_parser = parse_path)]
     pub path: String,
-    /// A data directory, a backup, or a zoo.cfg. The server may be running [default: the installed zoo.cfg]
+    /// A data directory, a backup, or a zoo.cfg. The server may be running [default: the installed zoo.cfg, or ./data]
     #[arg(value_parser = installation::parse_path)]
     source: Option<PathBuf>,
     /// The directory of the transaction logs, if it is separate (dataLogDir).
@@ -26,10 +26,10 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn dirs(&self) -> Result<Dirs, Failure> {
-        let installed = || Some(installation::default_config()).filter(|file| file.is_file());
+        let installed = || Some(installation::default_source()).filter(|source| source.exists());
         let source = self.source.clone().or_else(installed).ok_or_else(|| {
             Failure::new(
-                "there is no /etc/zookeeper/zoo.cfg: name a data directory, a backup or a zoo.cfg after the znode",
+                "there is no /etc/zookeeper/zoo.cfg and no ./data: name a data directory, a backup or a zoo.cfg after the znode",
             )
         })?;
         let dirs = resolve_dirs(&source, self.log_dir.as_deref())?;
@@ -68,7 +68,42 @@ pub(super) fn parse_moment(text: &str) -> Result<i64, String> {
     }
 }
 
+/// The start of a period: a moment, or a date with an optional time in UTC, as `history` prints them.
+pub(super) fn parse_since(text: &str) -> Result<i64, String> {
+    parse_bound(text, ["T00:00:00Z", ":00Z", "Z"])
+}
+
+/// Like [`parse_since`], but the period includes the whole day, minute or second that is named.
+pub(super) fn parse_until(text: &str) -> Result<i64, String> {
+    parse_bound(text, ["T23:59:59.999Z", ":59.999Z", ".999Z"])
+}
+
+fn parse_bound(text: &str, endings: [&str; 3]) -> Result<i64, String> {
+    let completed = || endings.iter().find_map(|ending| parse_time(&format!("{text}{ending}")).ok());
+    parse_moment(text).or_else(|why| completed().ok_or_else(|| format!("{why}, or a date (2026-11-22)")))
+}
+
 /// Whether `path` is `top` or below it. The root may be written as "/" or as "".
 pub(super) fn is_within(path: &str, top: &str) -> bool {
     path.strip_prefix(top.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_period_may_be_named_by_dates() {
+        for (text, since, until) in [
+            ("1970-01-02", 86_400_000, 172_799_999),
+            ("1970-01-01 00:01", 60_000, 119_999),
+            ("1970-01-01T00:00:01", 1_000, 1_999),
+            ("1970-01-01T00:00:01Z", 1_000, 1_000),
+        ] {
+            assert_eq!([parse_since(text), parse_until(text)], [Ok(since), Ok(until)], "{text}");
+        }
+        for bad in ["1970-02-30", "1970-01-01T00:01+02:00", "today"] {
+            assert!(parse_since(bad).is_err(), "{bad}");
+        }
+    }
 }

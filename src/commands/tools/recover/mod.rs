@@ -14,7 +14,7 @@ use clap::Args;
 use super::output::{Failure, Output};
 use super::tool_disk::data_set_aside;
 use super::{in_use, no_log_advice, path_exists, resolve_dirs};
-use crate::commands::tools::installation::{default_config, parse_path};
+use crate::commands::tools::installation::{default_source, parse_path};
 use crate::config::{Config, Ensemble, SystemProperties};
 use crate::disk::markers::{self, FORCE_ELECTION};
 use crate::disk::procedures::disaster_recovery::{Survivor, names_in};
@@ -26,8 +26,8 @@ use plan::Plan;
 pub struct Recover {
     /// The zoo.cfg, or the data directory, of each surviving member that this host can read. No server may be running
     /// on them.
-    /// Default: the installed zoo.cfg.
-    #[arg(default_values_os_t = [default_config()], hide_default_value = true, value_parser = parse_path, value_name = "ZOO_CFG|DIR")]
+    /// Default: the installed zoo.cfg, or ./data.
+    #[arg(default_values_os_t = [default_source()], hide_default_value = true, value_parser = parse_path, value_name = "ZOO_CFG|DIR")]
     members: Vec<PathBuf>,
     /// The directory of the transaction logs, if it is separate (dataLogDir). Give it once for each member, in the same
     /// order.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 
 use super::output::{Failure, Output, ProgressReader, bar};
+use crate::commands::tools::installation::default_source;
 use crate::disk::fs::FileStream;
 use crate::disk::{
     BadSnapshot, Compression, Decompress, Disk, DiskFile, RealDisk, Restore, SnapshotName, SnapshotSummary,
@@ -34,8 +35,8 @@ pub enum Command {
 /// Arguments of `dump`.
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// The snapshot file, or a zoo.cfg for its newest snapshot.
-    #[arg(value_parser = parse_snapshot)]
+    /// The snapshot file, or a zoo.cfg or data directory for its newest snapshot. Default: the installed zoo.cfg, or ./data.
+    #[arg(default_value_os_t = default_source(), hide_default_value = true, value_parser = parse_snapshot)]
     file: PathBuf,
     /// Print the data of each znode, in base64.
     #[arg(short = 'd', long)]
@@ -48,8 +49,8 @@ pub struct Dump {
 /// Arguments of `json`.
 #[derive(Debug, Args)]
 pub struct OneFile {
-    /// The snapshot file, or a zoo.cfg for its newest snapshot.
-    #[arg(value_parser = parse_snapshot)]
+    /// The snapshot file, or a zoo.cfg or data directory for its newest snapshot. Default: the installed zoo.cfg, or ./data.
+    #[arg(default_value_os_t = default_source(), hide_default_value = true, value_parser = parse_snapshot)]
     file: PathBuf,
     /// Has no effect: the output is always JSON.
     #[arg(long = "json", id = "json")]
@@ -58,7 +59,7 @@ pub struct OneFile {
 
 fn parse_snapshot(text: &str) -> Result<PathBuf, String> {
     let path = super::installation::parse_path(text)?;
-    if !super::is_config(&path) {
+    if !super::is_config(&path) && !path.is_dir() {
         return Ok(path);
     }
 

@@ -17,8 +17,8 @@ use crate::wire::proto::{Zxid, acl::Acl, txn::TxnDigest, txn::TxnRecord};
 /// Arguments of `stats`.
 #[derive(Debug, Args)]
 pub struct Stats {
-    /// The snapshot file, or a zoo.cfg for its newest snapshot.
-    #[arg(value_parser = super::parse_snapshot)]
+    /// The snapshot file, or a zoo.cfg or data directory for its newest snapshot. Default: the installed zoo.cfg, or ./data.
+    #[arg(default_value_os_t = super::default_source(), hide_default_value = true, value_parser = super::parse_snapshot)]
     file: PathBuf,
     /// Path of the subtree to print.
     #[arg(default_value = "/")]

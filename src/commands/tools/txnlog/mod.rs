@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 
 use super::output::{Failure, Output, bar, print_diagnostic};
 use super::parse_zxid;
-use crate::commands::tools::installation::parse_path;
+use crate::commands::tools::installation::{default_source, parse_path};
 use crate::disk::{Dirs, Frame, HeaderFound, LogHeader, LogScan, RealDisk, ScanEnd, folder_of};
 use crate::wire::jute::DecodeError;
 use crate::wire::proto::Zxid;
@@ -39,8 +39,8 @@ pub enum Command {
 /// Arguments of `dump`.
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// The log file, or a zoo.cfg for its newest log.
-    #[arg(value_parser = parse_log)]
+    /// The log file, or a zoo.cfg or data directory for its newest log. Default: the installed zoo.cfg, or ./data.
+    #[arg(default_value_os_t = default_source(), hide_default_value = true, value_parser = parse_log)]
     file: PathBuf,
     /// Print one JSON object per line.
     #[arg(long)]
@@ -66,7 +66,7 @@ pub struct Range {
 
 fn parse_log(text: &str) -> Result<PathBuf, String> {
     let path = parse_path(text)?;
-    if !super::is_config(&path) {
+    if !super::is_config(&path) && !path.is_dir() {
         return Ok(path);
     }
 

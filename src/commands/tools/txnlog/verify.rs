@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::{logs_of, names_all_logs};
-use crate::commands::tools::installation::{default_config, parse_path};
+use crate::commands::tools::installation::{default_source, parse_path};
 use crate::commands::tools::log_check::{self, Level};
 use crate::commands::tools::output::{Failure, Output};
 
@@ -15,8 +15,8 @@ use crate::commands::tools::output::{Failure, Output};
 #[derive(Debug, Args)]
 pub struct Verify {
     /// Log files, a zoo.cfg, or directories: dataDir, dataLogDir or version-2.
-    /// Default: the installed zoo.cfg.
-    #[arg(default_values_os_t = [default_config()], hide_default_value = true, value_parser = parse_path)]
+    /// Default: the installed zoo.cfg, or ./data.
+    #[arg(default_values_os_t = [default_source()], hide_default_value = true, value_parser = parse_path)]
     paths: Vec<PathBuf>,
     /// Print one JSON object for all files.
     #[arg(long)]
