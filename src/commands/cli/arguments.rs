@@ -15,7 +15,7 @@ use std::time::Duration;
 pub const HELP: &str = "\
 Usage: oxkeeper cli [-server host:port[,host:port...][/chroot]] [-timeout ms] [-r] [-waitforconnection]
                     [-client-configuration file] [-Dkey=value ...] [--auth scheme:credentials] [--format text|json] [-q]
-                    [command [arguments]]
+                    [--stop-on-error] [command [arguments]]
 
 The ZooKeeper shell, compatible with zkCli.sh. With a command, it runs that command and exits. Without one, it reads
 commands from the terminal or from standard input. The command `help` lists all commands.
@@ -32,8 +32,10 @@ commands from the terminal or from standard input. The command `help` lists all 
                          Other users can read a command line, so prefer $OXKEEPER_AUTH
   --format json          Print results as JSON, one object per line, and errors as JSON on standard error
   -q                     Do not print the banner, prompts for piped input, or connection state changes
+  --stop-on-error        With commands on standard input, stop at the first one that fails
 
-Exit codes: 0 success, 1 the command failed, 2 invalid configuration, 127 unknown command.
+Exit codes: 0 success, 1 the command failed, 2 invalid configuration, 127 unknown command. With commands on standard
+input, the last one that runs decides.
 ";
 
 /// The default server of zkCli.sh.
@@ -62,6 +64,8 @@ pub struct Arguments {
     pub format: Format,
     /// Suppresses the banner and connection state changes.
     pub quiet: bool,
+    /// A script ends at its first failed command.
+    pub stops_on_error: bool,
     /// Whether `--help` was given.
     pub help: bool,
     /// The command, if one is given.
@@ -84,6 +88,7 @@ impl Arguments {
             auth: Vec::new(),
             format: Format::Text,
             quiet: false,
+            stops_on_error: false,
             help: false,
             command: Vec::new(),
             mistake: None,
@@ -122,6 +127,7 @@ impl Arguments {
                 "-r" => found.read_only = true,
                 "-waitforconnection" => found.wait = true,
                 "-q" => found.quiet = true,
+                "--stop-on-error" => found.stops_on_error = true,
                 _ if token.starts_with("-D") => found.properties.push(token[2..].to_owned()),
                 "-h" | "--help" => found.help = true,
                 _ if token.starts_with('-') => {}

@@ -192,7 +192,7 @@ impl Shell {
             Ok(()) => 0,
             Err(failure) => {
                 self.console.failed(&failure);
-                self.quit |= matches!(failure, Failure::Output(_));
+                self.quit |= matches!(failure, Failure::Output(_)) || self.scripted && self.arguments.stops_on_error;
                 failure.exit_code()
             }
         };
@@ -231,8 +231,8 @@ impl Shell {
             ("connect", server) => self.connect(server.cloned()),
             _ if command.is_builtin() => Ok(()),
             _ if !session.state().is_alive() => match self.console.format() {
-                Format::Text => self.console.print(&Output::Line("Not connected")),
-                Format::Json => Err(Failure::Message("Not connected".into())),
+                Format::Text if !self.arguments.stops_on_error => self.console.print(&Output::Line("Not connected")),
+                _ => Err(Failure::Message("Not connected".into())),
             },
             _ => command.run(&Context { session: &session, console: &self.console, scripted: self.scripted }, tokens),
         }

@@ -23,7 +23,7 @@ pub fn split(line: &str) -> Vec<String> {
 }
 
 /// Whether `c` matches `\s` in a Java regular expression.
-fn is_space(c: char) -> bool {
+pub fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\x0b' | '\x0c' | '\r')
 }
 
