@@ -131,7 +131,7 @@ fn start_and_run(arguments: &[String], system: &SystemProperties) -> ExitCode {
     let config = match config {
         Ok(config) => config,
         Err(error) => {
-            log_output::print_error(&format!("{error}\nInvalid config, exiting abnormally"));
+            log_output::print_error(&format!("Invalid config, exiting abnormally\n{error}"));
             return ExitCode::from(error.exit_code());
         }
     };

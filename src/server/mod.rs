@@ -82,7 +82,7 @@ pub enum ServerError {
         error: io::Error,
     },
     /// The admin server's port cannot be bound.
-    #[error("{0}\nUnable to start AdminServer, exiting abnormally")]
+    #[error("Unable to start AdminServer, exiting abnormally\n{0}")]
     Admin(AdminRefused),
     /// The audit log cannot be opened for writing.
     #[error("cannot write the audit log {}: {error} (audit.file)", .path.display())]

@@ -163,8 +163,15 @@ impl ClientPort {
 pub(super) fn plain_address(config: &Config) -> Result<Option<SocketAddr>, ServerError> {
     if config.client_port.or(config.secure_client_port).is_none() {
         if !config.is_quorum() {
-            let why = "neither clientPort nor secureClientPort is set; set one of them";
-            return Err(ServerError::Unsupported(why.into()));
+            let why = match config.dynamic_config_file.as_ref().filter(|_| config.more.ensemble.members.is_empty()) {
+                Some(file) => format!(
+                    "{}: the dynamic configuration file has no server lines; copy it from another member. A standalone \
+                     server needs clientPort or secureClientPort instead",
+                    file.display()
+                ),
+                None => "neither clientPort nor secureClientPort is set; set one of them".into(),
+            };
+            return Err(ServerError::Unsupported(why));
         }
         tracing::warn!("no client port is configured: this member serves no clients until a reconfiguration names one");
     }

@@ -552,7 +552,7 @@ fn a_port_that_is_taken() {
     let refused = Server::start(&config(dir.path(), &format!("admin.serverPort={port}"))).err().unwrap();
     assert_eq!(refused.exit_code(), 4);
     assert!(matches!(refused, ServerError::Admin(_)));
-    assert!(refused.to_string().ends_with("Unable to start AdminServer, exiting abnormally"), "{refused}");
+    assert!(refused.to_string().starts_with("Unable to start AdminServer, exiting abnormally\n"), "{refused}");
 
     // Without a configuration, the server starts without its admin server. A port that is set explicitly is required.
     let mut embedded = Config::embedded_default();
