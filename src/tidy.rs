@@ -75,10 +75,6 @@ const RULES: &[(&str, &str)] = &[
     ),
     ("commands::connect", "config security::tls client commands::cli"),
     ("commands::http", "os security::tls client survey commands::connect"),
-    (
-        "commands::top",
-        "wire os::threads survey commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect",
-    ),
     ("commands::dev", "wire config os telemetry::log_output telemetry::logging server commands::cli"),
     (
         "commands::tools",
@@ -91,8 +87,13 @@ const RULES: &[(&str, &str)] = &[
          commands::output_file os policy::guard",
     ),
     (
+        "commands::top",
+        "wire os::threads survey commands::http security::tls telemetry::admin telemetry::talkers commands::cli commands::connect \
+         commands::ensemble",
+    ),
+    (
         "commands::command_line",
-        "config survey commands::ensemble telemetry::admin commands::bench commands::cli commands::connect commands::top commands::dev commands::tools",
+        "config os survey commands::ensemble telemetry::admin commands::bench commands::cli commands::connect commands::top commands::dev commands::tools",
     ),
 ];
 

@@ -40,6 +40,8 @@ pub(crate) struct Connector {
     /// The scheme and the credentials of `--auth`.
     pub auth: Option<(String, String)>,
     system: SystemProperties,
+    /// The port of a host that is named without one, if it is not 2181.
+    default_port: Option<u16>,
 }
 
 impl ConnectArgs {
@@ -52,10 +54,11 @@ impl ConnectArgs {
     pub(crate) fn plaintext_connector(&self) -> Option<Connector> {
         let servers = self.server.as_deref().filter(|_| self.client_configuration.is_none())?;
         Some(Connector {
-            servers: server_list(servers).ok()?,
+            servers: server_list(servers, None).ok()?,
             configuration: Configuration::default(),
             auth: None,
             system: SystemProperties::default(),
+            default_port: None,
         })
     }
 
@@ -66,25 +69,25 @@ impl ConnectArgs {
         if let Some(file) = &self.client_configuration {
             Configuration::read_file(file, &mut system).map_err(|why| format!("{}: {why}", file.display()))?;
         }
-        let servers = self.server.clone().or_else(|| variable("OXKEEPER_SERVER"));
+        let mut connector = Connector::new(system, self.server.as_deref(), variable("OXKEEPER_SERVER"))?;
         let auth = self.auth.clone().or_else(|| variable("OXKEEPER_AUTH"));
-        Ok(Connector {
-            servers: server_list(servers.as_deref().unwrap_or(DEFAULT_SERVER))?,
-            configuration: Configuration::of(&system)?,
-            auth: auth.as_deref().map(credentials).transpose()?,
-            system,
-        })
+        connector.auth = auth.as_deref().map(credentials).transpose()?;
+        Ok(connector)
     }
 }
 
 /// The servers of a connect string, each as `host:port`.
-pub(crate) fn server_list(connect: &str) -> Result<Vec<String>, String> {
+fn server_list(connect: &str, default_port: Option<u16>) -> Result<Vec<String>, String> {
     if connect.contains('/') {
         return Err(format!("{connect}: expected host:port[,host:port...], without a scheme or a chroot"));
     }
+    let complete = |server: &str| {
+        let (host, port) = client::split(server)?;
+        let has_port = server.trim_matches(['[', ']']) != host;
+        Ok(address(host, default_port.filter(|_| !has_port).unwrap_or(port)))
+    };
     let servers = connect.split(',').map(str::trim).filter(|server| !server.is_empty());
-    let servers = servers.map(|server| client::split(server).map(|(host, port)| address(host, port)));
-    let servers = servers.collect::<io::Result<Vec<_>>>().map_err(|error| error.to_string())?;
+    let servers = servers.map(complete).collect::<io::Result<Vec<_>>>().map_err(|error| error.to_string())?;
     if servers.is_empty() { Err("no server address was given".into()) } else { Ok(servers) }
 }
 
@@ -94,6 +97,23 @@ pub(crate) fn address(host: &str, port: u16) -> String {
 }
 
 impl Connector {
+    /// `named` is from the command line, and `usual` is `$OXKEEPER_SERVER`. TLS has no standard port, so with TLS a host
+    /// without a port gets that of `usual`.
+    pub(crate) fn new(system: SystemProperties, named: Option<&str>, usual: Option<String>) -> Result<Self, String> {
+        let configuration = Configuration::of(&system)?;
+        let first = usual.as_deref().and_then(|usual| client::split(usual.split(',').next()?.trim()).ok());
+        let default_port = first.map(|(_, port)| port).filter(|_| configuration.tls.is_some());
+
+        let servers = server_list(named.or(usual.as_deref()).unwrap_or(DEFAULT_SERVER), default_port)?;
+        Ok(Connector { servers, configuration, auth: None, system, default_port })
+    }
+
+    /// Replaces the servers with those of a connect string.
+    pub(crate) fn name_servers(&mut self, connect: &str) -> Result<(), String> {
+        self.servers = server_list(connect, self.default_port)?;
+        Ok(())
+    }
+
     /// Opens an authenticated session on the first server that grants one.
     pub(crate) async fn connect(&self) -> Result<Client, String> {
         let mut failures = Vec::new();
@@ -147,9 +167,11 @@ mod tests {
 
     #[test]
     fn a_server_list_gets_default_ports_and_rejects_what_is_no_address() {
-        assert_eq!(server_list("a, b:1,::1").unwrap(), ["a:2181", "b:1", "[::1]:2181"]);
+        assert_eq!(server_list("a, b:1,::1", None).unwrap(), ["a:2181", "b:1", "[::1]:2181"]);
+        let secure = server_list("a,b:2181,::1,[::2],[::3]:1", Some(7)).unwrap();
+        assert_eq!(secure, ["a:7", "b:2181", "[::1]:7", "[::2]:7", "[::3]:1"]);
         for wrong in ["", ",", "a:port", "a:2181/chroot", "http://a:8080"] {
-            assert!(server_list(wrong).is_err(), "{wrong}");
+            assert!(server_list(wrong, None).is_err(), "{wrong}");
         }
     }
 

@@ -10,6 +10,7 @@ use crate::commands::connect;
 use crate::os::admin_socket;
 use crate::os::dial;
 use crate::os::http_client::{self, NotHttp, Timeout};
+use crate::os::local_socket::Process;
 use crate::security::tls::Dialler;
 use crate::survey::Report;
 
@@ -26,7 +27,7 @@ pub(crate) struct AdminUrl {
     /// `admin.commandURL`, without a slash at its end.
     pub path: String,
     /// The commands go to the local socket of this process, and `server` only names it.
-    pub pid: Option<u32>,
+    pub process: Option<Process>,
 }
 
 pub(crate) struct Request<'a> {
@@ -60,11 +61,16 @@ impl AdminUrl {
     pub(crate) fn parse(text: &str) -> AdminUrl {
         let rest = text.strip_prefix("https://").or(text.strip_prefix("http://")).unwrap_or(text).trim_end_matches('/');
         let (server, path) = rest.find('/').map_or((rest, "/commands"), |at| rest.split_at(at));
-        AdminUrl { is_https: text.starts_with("https://"), server: server.into(), path: path.into(), pid: None }
+        AdminUrl { is_https: text.starts_with("https://"), server: server.into(), path: path.into(), process: None }
     }
 
-    pub(crate) fn of_process(pid: u32) -> AdminUrl {
-        AdminUrl { is_https: false, server: format!("process {pid}"), path: String::new(), pid: Some(pid) }
+    pub(crate) fn of_process(process: Process) -> AdminUrl {
+        AdminUrl {
+            is_https: false,
+            server: format!("process {}", process.pid),
+            path: String::new(),
+            process: Some(process),
+        }
     }
 
     /// The admin server of the server whose client address is `server`.
@@ -95,7 +101,7 @@ impl AdminUrl {
             is_https,
             server: connect::address(&host, admin.address.port()),
             path: admin.command_url.clone(),
-            pid: None,
+            process: None,
         })
     }
 
@@ -114,10 +120,10 @@ impl AdminUrl {
     }
 
     fn exchange(&self, request: &Request<'_>) -> io::Result<hyper::Response<Vec<u8>>> {
-        if let Some(pid) = self.pid {
+        if let Some(process) = self.process {
             let message = hyper::Request::builder().method(request.method).uri(format!("/{}", request.command));
             let message = message.body(Vec::new()).map_err(io::Error::other)?;
-            return admin_socket::send(pid, message, Timeout::Idle(request.timeout), RESPONSE_BYTES_MAX);
+            return admin_socket::send(process, message, Timeout::Idle(request.timeout), RESPONSE_BYTES_MAX);
         }
 
         let socket = dial::connect(&self.server, CONNECT_TIMEOUT)?;
@@ -153,7 +159,8 @@ mod tests {
 
     #[test]
     fn the_scheme_and_the_path_are_optional() {
-        let url = |is_https, path: &str| AdminUrl { is_https, server: "zk1:8080".into(), path: path.into(), pid: None };
+        let url =
+            |is_https, path: &str| AdminUrl { is_https, server: "zk1:8080".into(), path: path.into(), process: None };
         assert_eq!(AdminUrl::parse("zk1:8080"), url(false, "/commands"));
         assert_eq!(AdminUrl::parse("http://zk1:8080/"), url(false, "/commands"));
         assert_eq!(AdminUrl::parse("https://zk1:8080/zk/admin/"), url(true, "/zk/admin"));

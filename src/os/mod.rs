@@ -6,6 +6,7 @@ pub(crate) mod admin_socket;
 pub mod clock;
 pub(crate) mod dial;
 pub(crate) mod http_client;
+pub(crate) mod local_socket;
 pub(crate) mod log_limit;
 pub mod memory;
 pub(crate) mod platform;

@@ -44,15 +44,44 @@ impl Seed {
 }
 
 /// A member's client address.
-struct Location {
-    address: String,
+pub(super) struct Location {
+    pub address: String,
     /// The server line has no client port, and the seed's is assumed.
     is_guess: bool,
 }
 
+/// What the named servers have answered so far.
+struct Answers {
+    results: Receiver<(String, Result<Seed, String>)>,
+    pending: Vec<String>,
+    seeds: Vec<Seed>,
+    failures: Vec<String>,
+}
+
+impl Answers {
+    /// Takes one more answer. Returns false if there is none until the deadline.
+    fn receive(&mut self, deadline: Instant) -> bool {
+        let Ok((server, result)) = self.results.recv_timeout(deadline.saturating_duration_since(Instant::now())) else {
+            return false;
+        };
+        self.pending.retain(|other| *other != server);
+        match result {
+            Ok(seed) => self.seeds.push(seed),
+            Err(why) => self.failures.push(why),
+        }
+        true
+    }
+
+    /// Why each server that is no seed is none.
+    fn unanswered(&self) -> Vec<String> {
+        let late = self.pending.iter().map(|server| format!("{server}: {}", timed_out()));
+        self.failures.iter().cloned().chain(late).collect()
+    }
+}
+
 impl Prober {
-    /// Surveys the ensemble of these servers. `read_config` must return within `config_timeout`; it is used for servers
-    /// whose four-letter words do not reveal the server list.
+    /// Surveys the ensemble of these servers, and fails if they are not one. `read_config` must return within
+    /// `config_timeout`; it is used for servers whose four-letter words do not reveal the server list.
     pub(crate) fn survey(
         &self,
         servers: &[String],
@@ -61,50 +90,46 @@ impl Prober {
     ) -> Result<Status, String> {
         let (prober, read_config) = (self.clone(), read_config.clone());
         let results = in_parallel(servers.to_vec(), move |server| seed(&prober, server, &read_config));
-        let mut deadline = Instant::now() + self.timeout + config_timeout;
-        let (mut seeds, mut failures) = (Vec::new(), Vec::new());
-        while let Ok((_, result)) = results.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            match result {
-                Ok(seed) => {
-                    seeds.push(seed);
-                    deadline = deadline.min(Instant::now() + GRACE);
-                }
-                Err(why) => failures.push(why),
-            }
+        let deadline = Instant::now() + self.timeout + config_timeout;
+        let mut answers = Answers { results, pending: servers.to_vec(), seeds: Vec::new(), failures: Vec::new() };
+
+        while answers.seeds.is_empty() && answers.receive(deadline) {}
+        if answers.seeds.is_empty() {
+            return Err(answers.unanswered().join("; "));
         }
-        match seeds.is_empty() {
-            true if failures.is_empty() => Err(format!("{}: {}", servers.join(","), timed_out())),
-            true => Err(failures.join("; ")),
-            false => self.survey_from(seeds, None),
-        }
+        let grace = deadline.min(Instant::now() + GRACE);
+        while answers.receive(grace) {}
+        let status = self.survey_from(&answers.seeds, None)?;
+
+        // The survey has asked the members. Any other server may be a separate one, however slow it is.
+        let is_member = |server: &String| status.members.iter().any(|member| member.address.as_ref() == Some(server));
+        while !answers.pending.iter().all(is_member) && answers.receive(deadline) {}
+
+        answers.seeds.sort_by_key(|seed| servers.iter().position(|server| *server == seed.address));
+        self.refuse_separate(&status, &answers.seeds, &answers.unanswered())?;
+        Ok(status)
     }
 
     /// Surveys the ensemble of these seeds, of which there is at least one. With `own`, the only seed is the calling
     /// server, and `own` returns its current report.
-    pub(crate) fn survey_from(&self, mut seeds: Vec<Seed>, own: Option<&dyn Fn() -> Report>) -> Result<Status, String> {
+    pub(crate) fn survey_from(&self, seeds: &[Seed], own: Option<&dyn Fn() -> Report>) -> Result<Status, String> {
         let started = Instant::now();
-        if let Some(at) = seeds.iter().position(|seed| seed.report.role == Role::Standalone) {
-            let Seed { address, report } = seeds.swap_remove(at);
-            return match seeds.iter().all(|other| other.report.role == Role::Standalone) {
-                true => Ok(Status::standalone(address, report)),
-                false => {
-                    Err(format!("{address} is a standalone server, but other named servers belong to an ensemble"))
-                }
-            };
+        if let Some(seed) = seeds.iter().find(|seed| seed.report.role == Role::Standalone) {
+            return Ok(Status::standalone(seed.address.clone(), seed.report.clone()));
         }
         let lists = seeds.iter().filter_map(|seed| Some((seed.report.ensemble()?, seed)));
         let newest = lists.max_by_key(|(ensemble, seed)| (seed.report.role == Role::Leader, ensemble.version));
         let (ensemble, seed) = newest.ok_or_else(|| format!("{}: cannot parse its server list", seeds[0].address))?;
         let own_id = own.and(seed.report.id);
         let mut observed = BTreeMap::from_iter(own_id.map(|id| (id, seed.observation())));
-        self.observe(&ensemble, seed, &seeds, &mut observed)?;
+        self.observe(&ensemble, seed, seeds, &mut observed)?;
         exclude_other_ensembles(&ensemble, seed.report.id, &mut observed);
 
         // The seed may have missed a change of the membership.
         let reports = observed.values().filter_map(|observation| observation.report.as_ref().ok());
         let leaders = reports.filter(|report| report.role == Role::Leader).max_by_key(|report| report.zxid);
         let ensemble = leaders.and_then(Report::ensemble).unwrap_or(ensemble);
-        self.observe(&ensemble, seed, &seeds, &mut observed)?;
+        self.observe(&ensemble, seed, seeds, &mut observed)?;
         let ask = |id, address: &str| match own.filter(|_| own_id == Some(id)) {
             Some(own) => Some(own()),
             None => self.report(address).ok(),
@@ -182,7 +207,7 @@ impl Prober {
     }
 
     /// The client address of a member, as seen from where the seed was reached.
-    fn locate(&self, member: &Member, ensemble: &Ensemble, seed: &Seed) -> Option<Location> {
+    pub(super) fn locate(&self, member: &Member, ensemble: &Ensemble, seed: &Seed) -> Option<Location> {
         let (seed_host, seed_port) = seed.address.rsplit_once(':')?;
         let line_port = |member: &Member| {
             let secure = member.secure_client().filter(|_| self.tls.is_some());
@@ -278,7 +303,7 @@ fn consult_peers(
 }
 
 /// Whether the address that the operator has given is the member's own, or its port on the loopback interface.
-fn is_same_server(given: &str, own: &str) -> bool {
+pub(super) fn is_same_server(given: &str, own: &str) -> bool {
     let resolve = |address: &str| look_up(address).into_iter().flatten();
     given == own
         || given.rsplit(':').next() == own.rsplit(':').next()

@@ -2,7 +2,8 @@
 //! health. It serves `oxkeeper status` and the web page.
 //!
 //! `report` defines the state of one server, `probe` queries one server, `discover` queries all, `peers` fills the gaps,
-//! and `status` evaluates the results. Must not depend on the member core, the server or the commands.
+//! `status` evaluates the results, and `separate` checks that the named servers belong together. Must not depend on the
+//! member core, the server or the commands.
 
 mod can_stop;
 mod discover;
@@ -12,6 +13,7 @@ mod observer;
 mod peers;
 mod probe;
 mod report;
+mod separate;
 mod session_secrets;
 mod sessions;
 mod status;

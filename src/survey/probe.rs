@@ -1,7 +1,7 @@
 //! Requests the [`Report`] of one server on its client port, within a deadline.
 
 use std::io;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use super::findings::FINDINGS_FIELD;
@@ -27,6 +27,12 @@ pub(crate) struct Prober {
     pub tls: Option<Dialler>,
     /// The total time for all requests to one server. Only a name lookup can take longer.
     pub timeout: Duration,
+}
+
+/// Two numbers of `srvr` that only grow.
+pub(super) struct Progress {
+    pub packets: u64,
+    pub zxid: i64,
 }
 
 impl Prober {
@@ -79,6 +85,14 @@ impl Prober {
         if untried.len() > 1 && reports().any(|(_, report)| report.has_quorum_tls) {
             status.warnings.push(format!("new TLS connections between the members {untried:?} could not be tried"));
         }
+    }
+
+    /// Asks at one address of a `host:port`.
+    pub(super) fn progress(&self, (server, address): (&str, SocketAddr)) -> Option<Progress> {
+        let deadline = Instant::now() + self.timeout;
+        let socket = TcpStream::connect_timeout(&address, self.timeout).ok()?;
+        let response = self.exchange(server, socket, b"srvr", deadline).ok()?;
+        Some(Progress { packets: field(&response, "Received")?.parse().ok()?, zxid: from_srvr(&response).ok()?.zxid? })
     }
 
     fn ask(&self, server: &str, request: &[u8], deadline: Instant) -> io::Result<String> {

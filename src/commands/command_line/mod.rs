@@ -6,6 +6,7 @@
 
 mod four_letter;
 mod generate;
+mod memory_guard;
 mod setting;
 #[cfg(test)]
 mod tests;
@@ -33,7 +34,8 @@ Environment:
   SERVER_JVMFLAGS, JVMFLAGS  -Dkey=value flags set system properties; other JVM flags are ignored
   CLIENT_JVMFLAGS            The same for the commands that connect to a server, for TLS and SASL
 
-For the options of a command, run it with --help. The manual is in /usr/share/doc/oxkeeper/docs.";
+For the options of a command, run it with --help. The manual is in docs/ of the source code; the
+packages install it in /usr/share/doc/oxkeeper/docs.";
 
 /// The shell's `--server` is that of zkCli.sh.
 const SHELL_SERVER_HELP: &str =
@@ -70,7 +72,7 @@ enum Command {
     /// Send a four-letter word, such as srvr or mntr
     #[command(name = "4lw")]
     FourLetter(four_letter::Args),
-    /// Show which clients and paths cause the load on one or more servers
+    /// Show which clients and paths cause the load on each member
     Top(top::Args),
     #[command(flatten)]
     Tools(tools::Command),
@@ -136,6 +138,9 @@ struct ShellArgs {
     /// Allow connecting to a server in read-only mode
     #[arg(short)]
     read_only: bool,
+    /// With commands on standard input, stop at the first one that fails, and exit with its code
+    #[arg(long)]
+    stop_on_error: bool,
     /// The command to run, which `help` lists. Without one, commands are read from the terminal or standard input
     command: Vec<String>,
 }
@@ -222,12 +227,18 @@ pub fn run(arguments: &[String], serve: impl FnOnce(&[String], &SystemProperties
 
     AddressFamilies::adopt_from(&cli::four_letter::properties(environment));
     if rest[0] == "cli" {
+        memory_guard::start("cli");
         return ExitCode::from(cli::run(rest[1..].iter().cloned(), environment));
     }
     let mut arguments = arguments[..=without_unknown_topic(&tree, rest).len()].to_vec();
     put_commands_first(&tree, &mut arguments[1..]);
-    let parsed = CommandLine::from_arg_matches(&tree.get_matches_from(arguments));
-    match parsed.unwrap_or_else(|error| error.exit()).command {
+    let matches = tree.get_matches_from(arguments);
+    let command = CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command;
+    if matches!(command, Command::Tools(_) | Command::Ensemble(_) | Command::Bench(_)) {
+        memory_guard::start(matches.subcommand_name().unwrap_or_default());
+    }
+
+    match command {
         // Only `oxkeeper -- cli` and the like get here.
         Command::Server(_) | Command::Cli(_) => tools::finish(|_| Err(Failure::with_code(2, "put the command first"))),
         Command::Ensemble(command) => tools::finish(|out| ensemble::run(&command, out)),

@@ -16,6 +16,11 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Ends the message if a server has not authorized the caller.
 const AUTH_HINT: &str = "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on / (not SASL)";
+/// Ends the message if a server does not know the caller's address as that of a member's host.
+const HOST_HINT: &str = "; behind NAT, a member recognizes only its own host. Run the command there, or use --auth or \
+                         OXKEEPER_AUTH with an administrator";
+/// How a server ends such a refusal.
+const HOST_REFUSAL: &str = "a caller on a member's host";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MoveLeader {
@@ -142,7 +147,12 @@ fn member_url(status: &Status, id: i64, target: &Target) -> Result<AdminUrl, Str
 }
 
 pub(super) fn is_unauthorized(failure: &Failure) -> bool {
-    failure.text.ends_with(AUTH_HINT)
+    failure.text.ends_with(AUTH_HINT) || is_foreign_host(failure)
+}
+
+/// Whether the server would have accepted the command from its own host.
+pub(super) fn is_foreign_host(failure: &Failure) -> bool {
+    failure.text.ends_with(HOST_HINT)
 }
 
 /// Runs an admin command, and returns its fields.
@@ -153,9 +163,10 @@ pub(super) fn send(target: &Target, url: &AdminUrl, method: &str, command: &str)
     let tls = url.is_https.then(|| target.connector.dialler()).transpose().map_err(invalid)?;
     let request =
         Request { method, command, authorization: Some(&authorization), tls: tls.as_ref(), timeout: COMMAND_TIMEOUT };
-    let unreachable = |error: &dyn std::fmt::Display| match url.pid {
-        Some(pid) => invalid(format!(
-            "no response from process {pid}: {error}. It must be a server of this version that has started, and this user must be root or its user"
+    let unreachable = |error: &dyn std::fmt::Display| match url.process {
+        Some(_) => invalid(format!(
+            "no response from {}: {error}. It must be a server of this version that has started, and this user must be root or its user",
+            url.server
         )),
         None => invalid(format!("admin server {}: {error}", url.server)),
     };
@@ -167,7 +178,8 @@ pub(super) fn send(target: &Target, url: &AdminUrl, method: &str, command: &str)
         200 if fields["error"].as_str().is_some_and(|why| why.starts_with("Unknown command")) => {
             "; it needs a later version of Oxkeeper"
         }
-        0 if url.pid.is_some() => return Err(unreachable(&"it has closed the connection")),
+        0 if url.process.is_some() => return Err(unreachable(&"it has closed the connection")),
+        403 if fields["error"].as_str().is_some_and(|why| why.ends_with(HOST_REFUSAL)) => HOST_HINT,
         401 | 403 => AUTH_HINT,
         _ => "",
     };

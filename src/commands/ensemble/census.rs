@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::admin::{control_url, is_unauthorized, send};
+use super::admin::{control_url, is_foreign_host, is_unauthorized, send};
 use super::{Failure, Target, invalid, refused};
 use crate::commands::http::AdminUrl;
+use crate::os::local_socket::Process;
 use crate::survey::{Session, SessionListing, Status};
 
 /// Admin servers that the members do not report, or not as they are reached.
@@ -43,7 +44,7 @@ impl<'a> Census<'a> {
     /// Finds the members. It has no sessions yet.
     pub fn new(target: &'a Target, args: &AdminArgs) -> Result<Self, Failure> {
         let mut urls = BTreeMap::from_iter(args.admin.clone());
-        let status = match args.pid.map(AdminUrl::of_process) {
+        let status = match args.pid.map(|pid| AdminUrl::of_process(Process { pid, namespace: None })) {
             Some(url) => {
                 let seed = target.seed_at(&url)?;
                 urls.insert(seed.report.id.unwrap_or(0), url.clone());
@@ -67,7 +68,16 @@ impl<'a> Census<'a> {
 
     pub fn send(&self, member: i64, method: &str, command: &str) -> Result<Value, Failure> {
         let url = self.urls.get(&member).ok_or_else(|| refused(self.notes().join("; ")))?;
-        send(self.target, url, method, command)
+        let result = send(self.target, url, method, command);
+
+        // Behind NAT, even a connection from the member's own host can arrive from another address.
+        if result.as_ref().is_err_and(is_foreign_host)
+            && let Some(status) = self.status.members.iter().find(|status| status.id == member)
+            && let Some(local) = status.report.as_ref().and_then(|report| self.target.local_url(report))
+        {
+            return send(self.target, &local, method, command);
+        }
+        result
     }
 
     /// Runs a command on all members, and leaves out those on which it fails. Fails if none remains.
@@ -80,13 +90,15 @@ impl<'a> Census<'a> {
         for member in Vec::from_iter(self.urls.keys().copied()) {
             match send(self, member) {
                 Ok(fields) => responses.push(fields),
-                Err(failure) => {
-                    self.urls.remove(&member);
-                    self.left_out.insert(member, failure.text);
-                }
+                Err(failure) => self.leave_out(member, failure),
             }
         }
         if responses.is_empty() { Err(refused(self.notes().join("; "))) } else { Ok(responses) }
+    }
+
+    pub fn leave_out(&mut self, member: i64, failure: Failure) {
+        self.urls.remove(&member);
+        self.left_out.insert(member, failure.text);
     }
 
     /// Adds the sessions that the admin command `sessions` lists with this query.

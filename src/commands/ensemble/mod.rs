@@ -44,8 +44,8 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) enum Command {
     /// Show every member of an ensemble, and how many more can fail
     ///
-    /// Exit code 0: healthy, 1: degraded, 2: no quorum or no response. With --can-stop or --wait, 0: yes, 1: no,
-    /// 2: invalid arguments or no response.
+    /// Exit code 0: healthy, 1: degraded, 2: no quorum. With --can-stop or --wait, 0: yes, 1: no. In every form, 2 also
+    /// means invalid arguments, no response, or servers that are not one ensemble.
     Status(status::Args),
     /// Hand the leadership to another voter
     ///
@@ -181,6 +181,12 @@ impl Target {
         });
         self.prober.survey(&self.connector.servers, &read_config, session_timeout + POLL_INTERVAL).map_err(invalid)
     }
+}
+
+/// The members of the ensemble that the connector's servers belong to. Each may take `timeout` to respond.
+pub(super) fn survey(connector: Connector, timeout: Duration) -> Result<Status, String> {
+    let prober = Prober { tls: connector.configuration.tls.clone(), timeout };
+    Target { connector, prober }.status().map_err(|failure| failure.text)
 }
 
 /// Runs `work` in a new session.

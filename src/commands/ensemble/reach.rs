@@ -8,6 +8,7 @@ use serde::Deserialize;
 use super::admin::send;
 use super::{Failure, Target, invalid};
 use crate::commands::http::AdminUrl;
+use crate::os::local_socket::Process;
 use crate::survey::{Report, Seed, Status};
 
 /// The fields of the admin command `member_report`.
@@ -28,9 +29,9 @@ impl Target {
     pub(super) fn admin_url(&self, server: &str, report: &Report) -> Result<AdminUrl, String> {
         AdminUrl::of(server, report, self.prober.tls.is_some()).or_else(|why| {
             let Some(local) = report.local else { return Err(why) };
-            let url = AdminUrl::of_process(local.pid);
-
-            if is_on_this_host(server) && self.seed_at(&url).is_ok_and(|seed| seed.report.local == Some(local)) {
+            if is_on_this_host(server)
+                && let Some(url) = self.local_url(report)
+            {
                 return Ok(url);
             }
             Err(format!(
@@ -38,6 +39,13 @@ impl Target {
                 local.pid
             ))
         })
+    }
+
+    /// The local socket of the server with this report, if it serves this user here.
+    pub(super) fn local_url(&self, report: &Report) -> Option<AdminUrl> {
+        let local = report.local?;
+        let url = AdminUrl::of_process(Process { pid: local.pid, namespace: local.namespace });
+        self.seed_at(&url).is_ok_and(|seed| seed.report.local == Some(local)).then_some(url)
     }
 
     /// The report of the server that has this admin server.
@@ -53,7 +61,7 @@ impl Target {
     /// Surveys the ensemble of a seed that came from `url`.
     pub(super) fn status_from(&self, seed: Seed, url: &AdminUrl) -> Result<Status, Failure> {
         let again = || self.seed_at(url).map(|seed| seed.report).unwrap_or_default();
-        self.prober.survey_from(vec![seed], Some(&again)).map_err(invalid)
+        self.prober.survey_from(&[seed], Some(&again)).map_err(invalid)
     }
 
     /// Like [`Target::status`], for a command that goes to the admin servers anyway. `named` are those of `--admin`.

@@ -10,6 +10,9 @@ use crate::wire::printable;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
+    /// Client addresses, as for --server
+    #[arg(value_name = "SERVER", conflicts_with = "server")]
+    servers: Vec<String>,
     /// Ask whether the ensemble keeps its quorum if this member stops
     #[arg(long, value_name = "ID")]
     can_stop: Option<i64>,
@@ -24,6 +27,10 @@ pub(crate) struct Args {
 }
 
 pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> {
+    if !args.servers.is_empty() {
+        target.connector.name_servers(&args.servers.join(",")).map_err(invalid)?;
+    }
+
     let mut waiter = Waiter::new(args.timeout);
     // A SASL login takes several round trips, and may need a KDC.
     let is_urgent = !args.wait && !target.connector.configuration.wants_sasl;
@@ -44,8 +51,7 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
                 (status.failures_tolerated.is_some() && status.members.iter().all(|one| one.healthy), String::new())
             }
         };
-        if args.wait && !is_met && waiter.pause(&[vec![status.summary.clone()], problems(&status)].concat().join("; "))
-        {
+        if args.wait && !is_met && waiter.pause(&obstacles(&status)) {
             continue;
         }
         let code = match status.health {
@@ -74,6 +80,22 @@ fn can_stop(status: &Status, id: i64) -> Result<(bool, String), Failure> {
 fn problems(status: &Status) -> Vec<String> {
     let problem = |one: &MemberStatus| Some(format!("server.{}: {}", one.id, printable::escape(one.problem.as_ref()?)));
     status.members.iter().filter_map(problem).collect()
+}
+
+/// The summary, and below it each problem once, with the members that have it.
+fn obstacles(status: &Status) -> String {
+    let mut groups = Vec::<(&String, String)>::new();
+    for member in &status.members {
+        let Some(problem) = &member.problem else { continue };
+        match groups.iter_mut().find(|(known, _)| *known == problem) {
+            Some((_, names)) => *names += &format!(", server.{}", member.id),
+            None => groups.push((problem, format!("server.{}", member.id))),
+        }
+    }
+
+    let mut text = status.summary.clone();
+    text.extend(groups.iter().map(|(problem, names)| format!("\n  {names}: {}", printable::escape(problem))));
+    text
 }
 
 fn text(status: &Status) -> String {
@@ -110,4 +132,26 @@ fn row(member: &MemberStatus) -> Vec<String> {
         member.disk.map(|disk| format!("{} ({}%)", indicatif::HumanBytes(disk.free_bytes), disk.free_percent())),
     ];
     cells.into_iter().map(|cell| cell.unwrap_or_else(|| "-".into())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_shows_each_problem_once_on_a_line_of_its_own() {
+        let member =
+            |(id, problem): (i64, &str)| MemberStatus { id, problem: Some(problem.into()), ..Default::default() };
+        let status = Status {
+            health: Health::Unavailable,
+            summary: "no leader".into(),
+            leader: None,
+            failures_tolerated: None,
+            members: [(1, "advice"), (2, "down"), (3, "advice")].map(member).into(),
+            warnings: Vec::new(),
+            observers: Vec::new(),
+            ensemble: Default::default(),
+        };
+        assert_eq!(obstacles(&status), "no leader\n  server.1, server.3: advice\n  server.2: down");
+    }
 }

@@ -1,15 +1,16 @@
 //! `oxkeeper top`: shows on the terminal which clients and paths load a server. It polls the four-letter word `otop`,
 //! or the admin server's equivalent command `top`. Must not depend on the server's modules.
 //!
-//! `fetch` requests the samples, `model` holds them and `draw` renders them. Only this file and `fetch` use the
-//! terminal, the network or the clock.
+//! `members` finds the servers, `fetch` requests the samples, `model` holds them and `draw` renders them. The last two
+//! use no terminal, network or clock.
 
 mod draw;
 mod fetch;
+mod members;
 mod model;
 
 use crate::commands::cli::{Configuration, credentials, four_letter};
-use crate::commands::connect::server_list;
+use crate::commands::connect::Connector;
 use crate::os::threads;
 use crate::security::tls::Dialler;
 use crate::telemetry::admin::top::Top;
@@ -17,6 +18,7 @@ use crate::telemetry::talkers::Measure;
 use crate::wire::printable;
 use clap::{Parser, ValueEnum};
 use fetch::Source;
+use members::Members;
 use model::{Dimension, Model, Rates};
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use serde::Serialize;
@@ -32,7 +34,7 @@ use std::time::Duration;
 #[command(
     name = "oxkeeper top",
     bin_name = "oxkeeper top",
-    about = "Show a running server's throughput, latency, top talkers and watches",
+    about = "Show the throughput, latency, top talkers and watches of every member",
     after_help = "Paths and user names that ACLs hide from you appear as (hidden). To authenticate, use --admin and set\n\
                   OXKEEPER_AUTH=digest:user:password, or OXKEEPER_ADMIN_AUTH."
 )]
@@ -44,6 +46,9 @@ pub struct Args {
     /// The same as SERVER
     #[arg(long, value_name = "HOST:PORT,...")]
     server: Vec<String>,
+    /// Show only the named servers, and not the other members of their ensemble
+    #[arg(long)]
+    only: bool,
     /// Query these admin servers instead
     #[arg(long, value_name = "[https://]HOST:PORT,...", value_delimiter = ',')]
     admin: Vec<String>,
@@ -68,12 +73,18 @@ pub struct Args {
     /// Output format of --once
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
+    /// The same as --format json
+    #[arg(long = "json", conflicts_with = "format")]
+    is_json: bool,
     /// The TLS settings from `CLIENT_JVMFLAGS`.
     #[arg(skip)]
     tls: Option<Dialler>,
     /// The same for an admin server, also if `zookeeper.client.secure` is off.
     #[arg(skip)]
     https: Option<Dialler>,
+    /// The servers to poll.
+    #[arg(skip)]
+    members: Members,
     /// By server; set by its first response.
     #[arg(skip)]
     sources: BTreeMap<String, OnceLock<Source>>,
@@ -105,7 +116,7 @@ enum Format {
     Json,
 }
 
-/// Runs the command. The exit code is 0, 1 if a server does not respond, or 2 for invalid settings. `variable` looks up
+/// Runs the command. The exit code is 0, 1 if a named server does not respond, or 2 for invalid settings. `variable` looks up
 /// an environment variable.
 pub fn run(arguments: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> u8 {
     execute(Args::parse_from(arguments), variable)
@@ -124,12 +135,14 @@ pub(crate) fn execute(mut args: Args, variable: impl Fn(&str) -> Option<String>)
 }
 
 impl Args {
-    /// Reads the environment, and leaves in `servers` the addresses to poll.
+    /// Reads the environment, and finds the servers to poll.
     fn complete(&mut self, variable: impl Fn(&str) -> Option<String>) -> Result<(), String> {
-        let named = Some([&self.servers[..], &self.server].concat().join(",")).filter(|named| !named.is_empty());
-        let named = named.or_else(|| variable("OXKEEPER_SERVER")).unwrap_or_else(|| "127.0.0.1:2181".into());
-        self.servers = if self.admin.is_empty() { server_list(&named)? } else { self.admin.clone() };
-        self.sources = self.servers.iter().map(|server| (server.clone(), OnceLock::new())).collect();
+        if self.is_json {
+            self.format = Format::Json;
+        }
+
+        let usual = variable("OXKEEPER_SERVER").filter(|servers| !servers.is_empty());
+        let session_auth = self.auth.clone().or_else(|| variable("OXKEEPER_AUTH"));
         let header = |auth: String| credentials(&auth).map(|(scheme, secret)| format!("{scheme} {secret}"));
         let common = || variable("OXKEEPER_AUTH").filter(|auth| !auth.is_empty()).map(header);
         let authorization = self.auth.clone().map(header).or(variable("OXKEEPER_ADMIN_AUTH").map(Ok));
@@ -141,6 +154,16 @@ impl Args {
         let has_https = self.admin.iter().any(|admin| admin.starts_with("https://"));
         self.tls = if has_https { Some(Dialler::of(&system)?) } else { Configuration::of(&system)?.tls };
         self.https = self.tls.clone().or_else(|| Dialler::of(&system).ok());
+
+        self.members = if self.admin.is_empty() {
+            let named = Some([&self.servers[..], &self.server].concat().join(",")).filter(|named| !named.is_empty());
+            let mut connector = Connector::new(system, named.as_deref(), usual)?;
+            connector.auth = session_auth.and_then(|auth| credentials(&auth).ok());
+            if self.only { Members::named(connector.servers) } else { Members::find(&connector) }
+        } else {
+            Members::named(self.admin.clone())
+        };
+        self.sources = self.members.all().map(|server| (server.clone(), OnceLock::new())).collect();
         Ok(())
     }
 
@@ -167,20 +190,23 @@ impl Args {
     /// One model for each server, with a first sample. Fails if no server responds.
     fn models(&self) -> Result<Vec<Model>, String> {
         let model = |server: &String| Model::new(server.clone(), self.by, self.sort.into());
-        let mut models: Vec<_> = self.servers.iter().map(model).collect();
+        let mut models: Vec<_> = self.members.all().map(model).collect();
         self.sample(&mut models);
         if models.iter().all(|model| model.error().is_some()) {
             all_responded(&models)?;
         }
+
+        self.members.notes.iter().for_each(|note| warn(note));
         Ok(models)
     }
 
-    /// Polls all servers at the same time.
+    /// Polls the servers at the same time, except for members that are known not to respond.
     fn sample(&self, models: &mut [Model]) {
         std::thread::scope(|scope| {
             let poll = |model: &Model| {
                 let server = model.server().to_owned();
-                threads::spawn_scoped(scope, "poll", move || self.fetch(&server))
+                let fetch = move || self.members.silence_of(&server).map_or_else(|| self.fetch(&server), Err);
+                threads::spawn_scoped(scope, "poll", fetch)
             };
 
             for (thread, model) in Vec::from_iter(models.iter().map(poll)).into_iter().zip(models) {
@@ -198,6 +224,10 @@ fn record(sample: Result<Top, fetch::FetchError>, model: &mut Model) {
         Ok(top) => model.take(top),
         Err(error) => model.failed(error.to_string()),
     }
+}
+
+fn warn(text: &str) {
+    let _ = writeln!(std::io::stderr(), "warning: {}", printable::escape(text));
 }
 
 fn all_responded(models: &[Model]) -> Result<(), String> {
@@ -230,7 +260,10 @@ fn once(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
         });
     }
     std::io::stdout().write_all(reports.join("\n").as_bytes())?;
-    Ok(all_responded(&models)?)
+
+    let (named, found) = models.split_at(args.members.named.len());
+    found.iter().filter_map(Model::error).for_each(|why| warn(&format!("a member is left out: {why}")));
+    Ok(all_responded(named)?)
 }
 
 /// An input of the interactive screen.
@@ -249,9 +282,9 @@ fn watch(args: &Args) -> Result<(), Box<dyn std::error::Error>> {
         threads::spawn_scoped(scope, "keys", move || read_keys(&keys, &stopped_keys))?;
         let mut stops = vec![stop_keys];
         // One thread for each server, so that a server that hangs does not delay the others.
-        for index in 0..models.len() {
+        for (index, server) in args.members.all().enumerate() {
             let (samples, (stop, stopped)) = (to.clone(), channel());
-            threads::spawn_scoped(scope, "poll", move || poll_server(args, index, &samples, &stopped))?;
+            threads::spawn_scoped(scope, "poll", move || poll_server(args, index, server, &samples, &stopped))?;
             stops.push(stop);
         }
         let mut terminal = ratatui::try_init()
@@ -326,9 +359,9 @@ fn read_keys(to: &Sender<Input>, stopped: &Receiver<()>) {
     }
 }
 
-fn poll_server(args: &Args, index: usize, to: &Sender<Input>, stopped: &Receiver<()>) {
+fn poll_server(args: &Args, index: usize, server: &str, to: &Sender<Input>, stopped: &Receiver<()>) {
     while sleep_unless_stopped(stopped, args.interval()) {
-        if to.send(Input::Sample(index, Box::new(args.fetch(&args.servers[index])))).is_err() {
+        if to.send(Input::Sample(index, Box::new(args.fetch(server)))).is_err() {
             return;
         }
     }

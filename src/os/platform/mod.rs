@@ -36,6 +36,24 @@ pub(crate) struct Memory {
     pub(crate) available: Option<u64>,
 }
 
+/// A memory limit that this process shares with the others of its cgroup, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SharedMemory {
+    pub(crate) limit: u64,
+    /// By all processes, without the page cache.
+    pub(crate) used: u64,
+    /// By this process.
+    pub(crate) own: u64,
+    /// The resident pages of this program. They are page cache, but it cannot run without them.
+    pub(crate) code: u64,
+}
+
+impl SharedMemory {
+    pub(crate) fn free(self) -> u64 {
+        self.limit.saturating_sub(self.used)
+    }
+}
+
 /// The resource usage of this process; 0 if unknown.
 #[derive(Debug, Default)]
 pub struct Usage {

@@ -1,6 +1,6 @@
 //! How much memory this process may use: the least of what the machine, its cgroups and its resource limits allow.
 
-use crate::os::platform::Memory;
+use crate::os::platform::{Memory, SharedMemory};
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,6 +27,44 @@ const V2: Cgroup = Cgroup {
     default_mount: "/sys/fs/cgroup",
 };
 
+impl Cgroup {
+    fn limit_and_usage(&self, dir: &Path, read: impl Fn(&Path) -> String) -> (Option<u64>, Option<u64>) {
+        let number = |name: &str| read(&dir.join(name)).trim().parse::<u64>().ok();
+        let stat = read(&dir.join("memory.stat"));
+        // Version 1 also shows the limit of ancestors that a container cannot see.
+        let limits = self.limits.iter().filter_map(|name| number(name));
+        let limit = limits.chain(field(&stat, "hierarchical_memory_limit")).min();
+        let cache: u64 = self.cache.iter().filter_map(|key| field(&stat, key)).sum();
+        (limit, number(self.usage).map(|used| used.saturating_sub(cache)))
+    }
+}
+
+/// Returns a quick measurement of the cgroup with the least room, if one limits this process to less than the machine has.
+pub(crate) fn shared_memory_gauge() -> Option<impl Fn() -> Option<SharedMemory> + Send> {
+    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
+    let [machine, groups, mounts] =
+        ["meminfo", "self/cgroup", "self/mountinfo"].map(|name| read(&Path::new("/proc").join(name)));
+    let machine = kilobytes(&machine, "MemTotal:").unwrap_or(u64::MAX);
+
+    let mut limited = cgroup_directories(&groups, &mounts);
+    limited.retain(|(version, dir)| version.limit_and_usage(dir, read).0.is_some_and(|limit| limit < machine));
+    (!limited.is_empty()).then_some(move || {
+        let status = read(Path::new("/proc/self/status"));
+        let own = kilobytes(&status, "RssAnon:")?;
+        let code = kilobytes(&status, "RssFile:")?;
+        let groups = limited.iter().filter_map(|(version, dir)| {
+            let (limit, used) = version.limit_and_usage(dir, read);
+            Some(SharedMemory { limit: limit?, used: used.unwrap_or(own), own, code })
+        });
+        groups.min_by_key(|group| group.free())
+    })
+}
+
+/// Asks the kernel to kill this process before any other if memory runs out. A failure is harmless.
+pub(crate) fn volunteer_for_oom_kill() {
+    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+}
+
 impl Memory {
     /// Queries the operating system, which reads a few small files.
     pub(crate) fn of_this_process() -> Self {
@@ -42,13 +80,7 @@ impl Memory {
         memory.restrict(address_space_max, kilobytes(&status, "VmSize:"));
         memory.restrict(data_max, kilobytes(&status, "VmData:"));
         for (version, dir) in cgroup_directories(&groups, &mounts) {
-            let number = |name: &str| read(&dir.join(name)).trim().parse::<u64>().ok();
-            let stat = read(&dir.join("memory.stat"));
-            // Version 1 also shows the limit of ancestors that a container cannot see.
-            let limits = version.limits.iter().filter_map(|name| number(name));
-            let limit = limits.chain(field(&stat, "hierarchical_memory_limit")).min();
-            let cache: u64 = version.cache.iter().filter_map(|key| field(&stat, key)).sum();
-            let used = number(version.usage).map(|used| used.saturating_sub(cache));
+            let (limit, used) = version.limit_and_usage(&dir, &read);
             memory.restrict(limit, used.or(kilobytes(&status, "VmRSS:")));
         }
         memory

@@ -8,6 +8,7 @@ mod processes;
 mod sockets;
 mod usage;
 
+pub(crate) use memory::{shared_memory_gauge, volunteer_for_oom_kill};
 pub use {control::*, files::*, processes::*, sockets::*, usage::*};
 
 /// The value of Java's `os.version`.

@@ -39,6 +39,19 @@ pub fn parent(pid: u32) -> Option<u32> {
     status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok().filter(|parent| *parent > 0)
 }
 
+/// The inode of this process's PID namespace.
+pub fn own_pid_namespace() -> Option<u64> {
+    identity(Path::new("/proc/self/ns/pid")).map(|(_, inode)| inode)
+}
+
+/// The id that a process has in its own PID namespace, and the inode of that namespace.
+pub fn innermost_pid(pid: u32) -> Option<(u32, u64)> {
+    let (_, namespace) = identity(Path::new(&format!("/proc/{pid}/ns/pid")))?;
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
+    Some((ids.split_whitespace().next_back()?.parse().ok()?, namespace))
+}
+
 pub fn command_line(pid: u32) -> Option<Vec<String>> {
     let text = small_file(Path::new(&format!("/proc/{pid}/cmdline")))?;
     Some(

@@ -27,6 +27,15 @@ pub fn parent(pid: u32) -> Option<u32> {
     inspect(pid, Details::nothing(), Process::parent)?.map(Pid::as_u32).filter(|parent| *parent > 0)
 }
 
+/// macOS has no namespaces.
+pub fn own_pid_namespace() -> Option<u64> {
+    None
+}
+
+pub fn innermost_pid(_pid: u32) -> Option<(u32, u64)> {
+    None
+}
+
 pub fn command_line(pid: u32) -> Option<Vec<String>> {
     inspect(pid, Details::nothing().with_cmd(Always), |process| strings(process.cmd()))
 }

@@ -44,6 +44,12 @@ pub fn imposed_memory_limit() -> Option<u64> {
     None
 }
 
+pub(crate) fn shared_memory_gauge() -> Option<fn() -> Option<crate::os::platform::SharedMemory>> {
+    None
+}
+
+pub(crate) fn volunteer_for_oom_kill() {}
+
 pub fn open_fds() -> u64 {
     std::fs::read_dir("/dev/fd").map_or(0, |entries| entries.count() as u64)
 }

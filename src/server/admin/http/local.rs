@@ -4,6 +4,7 @@ use super::commands::{Handler, unknown};
 use super::{Running, Shared};
 use crate::config::Config;
 use crate::os::admin_socket;
+use crate::os::local_socket::Process;
 use crate::security::auth::Policy;
 use crate::server::{ServerError, task_thread};
 use crate::survey::LocalEndpoint;
@@ -38,7 +39,8 @@ impl LocalAdmin {
         task_thread("admin-local", serving.map_err(ServerError::system("local admin socket"))?)?;
 
         let running = self.shared.running.get().expect("the constructor has set it");
-        running.runner.local.get_or_init(|| LocalEndpoint { pid: std::process::id(), instance: rand::random() });
+        let Process { pid, namespace } = Process::own();
+        running.runner.local.get_or_init(|| LocalEndpoint { pid, namespace, instance: rand::random() });
         Ok(())
     }
 }

@@ -55,7 +55,7 @@ impl EnsembleView {
             let prober = Prober { tls: tls.and_then(|config| Dialler::new(&config).ok()), timeout: RESPONSE_TIMEOUT };
             let report = runner.status_report(0);
             let (id, address) = (report.id, runner.own_address(&report));
-            let status = prober.survey_from(vec![Seed { address, report }], Some(&|| runner.status_report(0)));
+            let status = prober.survey_from(&[Seed { address, report }], Some(&|| runner.status_report(0)));
             status.map_or_else(|why| json!({ "error": why }), |status| json!({ "own_id": id, "status": status }))
         };
         let status = blocking(survey).await.unwrap_or_default();
