@@ -25,7 +25,7 @@ pytestmark = pytest.mark.oxkeeper
 @pytest.mark.root
 @pytest.mark.java
 @pytest.mark.needs("ip")
-@pytest.mark.parametrize("name", ["frozen_member", "cut_off_member", "java_member", "stranger", "trial_observer", "own_host"])
+@pytest.mark.parametrize("name", ["frozen_member", "cut_off_member", "java_member", "stranger", "trial_observer", "own_host", "nat"])
 def test_on_separate_hosts(name: str) -> None:
     if obstacle := network.obstacle():
         pytest.skip(obstacle)

@@ -2,6 +2,7 @@
 
 import asyncio
 import signal
+import subprocess
 import unittest
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -125,6 +126,24 @@ class Hosts(Scenario):
             await self.connect(1)
 
         await self.ask_on(2, "session", "expire", hex(owner.state.id))
+
+    async def test_nat(self) -> None:
+        await self.deploy([under_test()] * 3)
+        for n in self.members:
+            source = self.network.host(n).replace(f".0.{n}", f".2.{n}")
+            commands = f"address add {source}/24 dev peers\nroute replace {self.network.host(0)}/24 dev peers src {source}"
+            await asyncio.to_thread(subprocess.run, [*self.network.prefix(n), "ip", "-batch", "-"], input=commands, text=True, check=True)
+
+        await (await self.connect(1)).call(wire.Op.CREATE, wire.create("/app", acl=READ_AND_CREATE))
+        for host in (1, 2):
+            expire = ("session", "expire", hex((await self.owner(1, "/app/lock")).state.id))
+            await self.ask_on(host, *expire, code=1)
+            self.assertIn("an ACL protects", await self.ask(*expire, "--force", code=1))
+            await self.ask_on(host, *expire, "--force")
+
+        witness = await self.connect(3)
+        await witness.sync()
+        self.assertEqual(await witness.children("/app"), [])
 
     async def test_trial_observer(self) -> None:
         await self.deploy([java(), java(), java(), under_test()], observers=[4])
