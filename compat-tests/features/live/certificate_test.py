@@ -147,6 +147,8 @@ class Certificates(Scenario):
         replace(self.directory / "host.pem", self.issue("old"))
         self.write_logins("first")
         await self.start_secured_example()
+        top = await self.run_tool("top", "--once", "--interval", 0.1, "localhost", OXKEEPER_SERVER=self.ensemble.connect_string(1))
+        self.assertEqual(top.count("oxkeeper top"), 3, top)
 
         counts = await self.crowd([*NETTY, *self.client_flags("app", "first").split()], "locks", *self.ensemble.connect_string().split(","))
         await asyncio.sleep(2)
