@@ -62,11 +62,6 @@ impl Config {
             && (self.enforced_auth_schemes().is_empty() || self.is_said(name::status_report_enabled))
     }
 
-    /// Whether the secure client port admits only clients with a trusted certificate.
-    pub(crate) fn requires_client_certificate(&self) -> bool {
-        self.secure_client_port.is_some() && self.ssl_client_auth == super::ClientAuth::Need
-    }
-
     pub(super) fn load_ensemble(&mut self, properties: &Properties) -> Result<(), ConfigError> {
         let owned = || properties.entries.iter().filter(|line| Ensemble::owns(&line.key));
         if let Some(path) = self.dynamic_config_file.clone() {

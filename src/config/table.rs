@@ -386,7 +386,7 @@ methods {
         "Enable the admin command log_level.";
     admin_require_administrator: bool = Key::prop("admin.requireAdministrator", Truth, "false", Now),
         "Restrict the privileged commands of the admin port to the super user, and to digest or ip identities to \
-         which the ACL of / grants ADMIN.";
+         which the ACL of / grants ADMIN. While / has its open ACL, any client can add itself to it.";
     status_report_enabled: bool = Key::prop("statusReport.enabled", Truth, "true", Now),
         "Serve the status report on the client port, without authentication. It gives oxkeeper status and the web \
          page the server list, digests and free disk space. If clients must authenticate, the report omits these \

@@ -36,7 +36,7 @@ pub(crate) struct DataSummary {
     pub snapshot_zxid: Zxid,
     /// The most bytes of data in a znode.
     pub largest_data: usize,
-    /// The ACL of the root grants every permission to `world:anyone`.
+    /// The ACL of the root grants ADMIN to `world:anyone`, so any client can change it.
     pub has_open_root: bool,
     /// The guards that the start would meet, or the choice that it would carry out.
     pub predictions: Vec<String>,
@@ -110,7 +110,7 @@ pub(crate) fn dry_run_recovery(config: &Config, is_in_use: bool) -> Result<DataS
         is_partial: data.is_partial,
         snapshot_zxid: data.recovered.snapshot.as_ref().map_or(Zxid::ZERO, |(name, _)| name.zxid),
         largest_data,
-        has_open_root: tree.world_permissions(tree.node(NodeId::ROOT).acl()) & acl::ALL == acl::ALL,
+        has_open_root: tree.world_permissions(tree.node(NodeId::ROOT).acl()) & acl::ADMIN != 0,
         predictions,
         is_chosen,
     })

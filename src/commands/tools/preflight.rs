@@ -2,13 +2,13 @@
 //! what would be exposed. It runs the server's own checks and collects their messages. It changes nothing.
 
 mod for_java;
+mod security;
 
 use std::fmt::Write as _;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use tracing_subscriber::layer::SubscriberExt;
 
@@ -59,7 +59,8 @@ pub struct Check {
 pub fn run(args: &Check, out: &mut Output) -> Result<u8, Failure> {
     let (mut findings, advice) = inspect(args);
     let level = findings.iter().map(|finding| finding.level).max().unwrap_or(Level::Fine);
-    // The default configuration has this warning, and scripts restart a server only after exit code 0.
+    // The default configuration has security warnings, and scripts restart a server only after exit code 0.
+    let is_unsecured = advice.iter().any(|finding| finding.level == Level::Warning);
     findings.extend(advice);
     findings.sort_by_key(|finding| finding.level);
     let word = |level| ["note", "warning", "error"][usize::from(Level::exit_code(level))];
@@ -76,27 +77,27 @@ pub fn run(args: &Check, out: &mut Output) -> Result<u8, Failure> {
             writeln!(out, "    {}", printable::escape(&finding.remedy))?;
         }
     }
-    writeln!(out, "verdict: {verdict}")?;
+    let reservation = if is_unsecured && level == Level::Fine { ", but not secured" } else { "" };
+    writeln!(out, "verdict: {verdict}{reservation}")?;
     Ok(level.exit_code())
 }
 
-/// All findings, the worst last. [`Level::Risk`] means that a server would not start.
+/// The findings without the security warnings, the worst last. [`Level::Risk`] means that a server would not start.
 pub(super) fn examine(file: &Path, properties: &[String], loads_data: bool) -> Vec<Finding> {
-    let (mut findings, advice) =
+    let (mut findings, _) =
         inspect(&Check { file: file.into(), properties: properties.into(), no_data: !loads_data, ..Check::default() });
-    findings.extend(advice.map(|advice| Finding { level: Level::Fine, ..advice }));
     findings.sort_by_key(|finding| finding.level);
     findings
 }
 
-/// The findings, and a warning about the admin port that does not count for the verdict.
-fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
+/// The findings, and the security warnings, which do not count for the exit code.
+fn inspect(args: &Check) -> (Vec<Finding>, Vec<Finding>) {
     let file = &args.file;
     let system = own_properties(file, &args.properties);
     AddressFamilies::adopt_from(&system);
     let config = match load_config(file, &system) {
         Ok(config) => config,
-        Err(error) => return (vec![Finding::new(Level::Risk, error.to_string())], None),
+        Err(error) => return (vec![Finding::new(Level::Risk, error.to_string())], Vec::new()),
     };
     let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
     let sign = in_use::evidence(&dirs);
@@ -104,7 +105,7 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     findings.extend(sign.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
     findings.extend(is_quick_start(file).then(|| note("this checks a server that is started without a zoo.cfg")));
     findings.extend(java_differences(file, &config, &system, &dirs));
-    findings.extend(exposures(&config));
+    findings.extend(security::notes(&config, process_scan::apache_process(&dirs).is_some()));
     findings.extend(session_secrets(&config));
     findings.extend(abandoned_staging(&dirs));
     findings.extend(outside_sandbox(file, &config));
@@ -138,7 +139,10 @@ fn inspect(args: &Check) -> (Vec<Finding>, Option<Finding>) {
     findings.extend(settings.err().map(|error| Finding::new(Level::Risk, error.to_string())));
     findings.extend(certificates(effective));
     findings.extend(args.for_java.iter().flat_map(|release| release.obstacles(file, &config, data.as_ref())));
-    (findings, open_admin_port(&config, data.is_none_or(|data| data.has_open_root)))
+    let has_open_root = data.as_ref().filter(|data| data.tree.is_some()).map(|data| data.has_open_root);
+    // The dry run has reported what loading the stores logs.
+    let (advice, _) = with_warnings(|| security::warnings(effective, has_open_root));
+    (findings, advice)
 }
 
 /// The directories that the installed unit would make read-only for its server.
@@ -296,85 +300,6 @@ fn other_user(args: &Check, config: &Config, findings: &mut Vec<Finding>) -> Opt
     is_possible.then_some(user)
 }
 
-/// The admin port, if other hosts can reach it.
-fn remote_admin_port(config: &Config) -> Option<String> {
-    let address = &config.admin_server_address;
-    let is_local = address == "localhost" || address.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    (config.admin_enable_server && !is_local).then(|| format!("the admin port {address}:{}", config.admin_server_port))
-}
-
-fn open_admin_port(config: &Config, has_open_root: bool) -> Option<Finding> {
-    let has_plain_port = config.client_port.is_some() && !config.client_port_address.is_some_and(|ip| ip.is_loopback());
-    let needs_login = config.admin_require_administrator()
-        || !config.enforced_auth_schemes().is_empty()
-        || config.requires_client_certificate() && !has_plain_port
-        || config.admin_force_https && config.admin_need_client_auth;
-    let admin = remote_admin_port(config).filter(|_| !needs_login && (has_open_root || config.skip_acl))?;
-    let cause = if config.skip_acl { "skipACL is on" } else { "/ has its initial open ACL" };
-    let text = format!(
-        "{admin} takes snapshot, restore, move_leader, log_level, reload and the session commands from any caller while {cause}"
-    );
-    Some(
-        Finding::new(Level::Warning, text).remedy(
-            "To restrict them, set an ACL on /, admin.requireAdministrator=true or admin.serverAddress=127.0.0.1",
-        ),
-    )
-}
-
-fn exposures(config: &Config) -> Vec<Finding> {
-    let admin = remote_admin_port(config);
-    let (is_open, admin) = (admin.is_some(), admin.unwrap_or_default());
-    let has_super_user = config.super_digest.is_some()
-        || config.x509_super_user.is_some()
-        || config.sasl_super_password.is_some()
-        || !config.more.super_users.is_empty();
-    let cases = [
-        (
-            config.admin_enable_server && has_super_user && !config.admin_require_administrator(),
-            "there is a super user, but admin.requireAdministrator is off".into(),
-            "To restrict the admin port's privileged commands, set admin.requireAdministrator=true. The super user logs in \
-             there only by superDigest",
-        ),
-        (
-            !config.admin_enable_server || !is_open && config.is_quorum(),
-            "other hosts cannot reach the admin port, so session, rebalance, reload, move-leader and log-level reach this \
-             server only from its own host".into(),
-            "Run them there as root or as the server's user. A change of admin.enableServer or admin.serverAddress needs a restart",
-        ),
-        (
-            is_open && config.admin_page_enabled,
-            format!("{admin} serves a web page with the znodes that a visitor may read; Apache ZooKeeper has none"),
-            "To restrict it, set admin.page.enabled=false or admin.serverAddress=127.0.0.1",
-        ),
-        (
-            config.reports_status(),
-            "the client port tells oxkeeper status the server list, digests and free disk space without authentication"
-                .into(),
-            "To turn that off, set statusReport.enabled=false",
-        ),
-        (
-            config.is_quorum() && !config.ssl_quorum && !config.quorum_auth_server_require_sasl,
-            "the quorum and election ports accept any peer, as in Apache ZooKeeper".into(),
-            "To restrict them, use a firewall, sslQuorum or quorum.auth.serverRequireSasl",
-        ),
-        (
-            config.super_digest.as_ref().is_some_and(|digest| !is_digest(digest.expose())),
-            "superDigest is not a user name and a hash, so no client can log in as the super user".into(),
-            "Set it to USER:HASH, where HASH is the Base64 digest of USER:PASSWORD",
-        ),
-        (config.skip_acl, "skipACL is on: every client can read and write every znode".into(), ""),
-    ];
-    cases.into_iter().filter(|(applies, ..)| *applies).map(|(_, text, remedy)| note(text).remedy(remedy)).collect()
-}
-
-/// Whether the text can be an id of the scheme `digest`, with any algorithm.
-fn is_digest(text: &str) -> bool {
-    const HASH_BYTES_MIN: usize = 16;
-
-    let hash = text.split_once(':').and_then(|(_, hash)| BASE64_STANDARD.decode(hash).ok());
-    hash.is_some_and(|hash| hash.len() >= HASH_BYTES_MIN)
-}
-
 /// Runs `work`, and returns the warnings and errors that it has logged on this thread.
 fn with_warnings<R>(work: impl FnOnce() -> R) -> (R, Vec<String>) {
     let warnings = Warnings::default();
@@ -425,13 +350,6 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_no_super_digest() {
-        assert!(is_digest("super:D/InIHSb7yEEbrWz8b9l71RjZJU="));
-        assert!(!is_digest("super:password"));
-        assert!(!is_digest("D/InIHSb7yEEbrWz8b9l71RjZJU="));
-    }
-
-    #[test]
     fn root_checks_the_permissions_of_the_owner_of_the_data() {
         use std::os::unix::fs::{PermissionsExt, chown};
         let (home, user) = (tempfile::tempdir().unwrap(), User::parse("54321").unwrap());
@@ -448,39 +366,6 @@ mod tests {
             let worst =
                 examine(&file, &[format!("java.security.auth.login.config={}", jaas.display())], true).pop().unwrap();
             assert_eq!(worst.level == Level::Risk, is_error, "{}", worst.text);
-        }
-    }
-
-    #[test]
-    fn an_admin_port_is_open_unless_an_acl_a_login_or_its_address_protects_it() {
-        for (lines, has_open_root, is_open) in [
-            ("clientPort=1", true, true),
-            ("clientPort=1", false, false),
-            ("clientPort=1\nskipACL=yes", false, true),
-            ("clientPort=1\nadmin.serverAddress=::1", true, false),
-            ("clientPort=1\nadmin.requireAdministrator=true", true, false),
-            ("secureClientPort=1", true, false),
-            ("secureClientPort=1\nssl.clientAuth=want", true, true),
-        ] {
-            let text = format!("dataDir=/nowhere\n{lines}");
-            let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
-            assert_eq!(open_admin_port(&config, has_open_root).is_some(), is_open, "{lines}");
-        }
-    }
-
-    #[test]
-    fn a_super_user_and_a_disabled_admin_port_get_advice() {
-        for (lines, expected) in [
-            ("", [false, false]),
-            ("DigestAuthenticationProvider.superDigest=a:b", [true, false]),
-            ("superUser=a", [true, false]),
-            ("superUser=a\nadmin.requireAdministrator=true", [false, false]),
-            ("superUser=a\nadmin.enableServer=false", [false, true]),
-        ] {
-            let text = format!("dataDir=/nowhere\nclientPort=1\n{lines}");
-            let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &SystemProperties::default()).unwrap();
-            let advises = |key| exposures(&config).iter().any(|finding| finding.remedy.contains(key));
-            assert_eq!(["requireAdministrator", "enableServer"].map(advises), expected, "{lines}");
         }
     }
 
