@@ -186,8 +186,8 @@ impl Trust {
         Err(refusal.unwrap_or_else(|| {
             let issuer = super::rfc2253(chain[chain.len() - 1].parsed().issuer());
             format!(
-                "no trusted CA has issued the certificate {}; add {issuer:?} to the trust store, or the missing intermediate \
-                 certificates to the peer's key store",
+                "no trusted CA has issued the certificate {}; only if this peer belongs on this port, add {issuer:?} to the \
+                 trust store, or the missing intermediate certificates to the peer's key store",
                 chain[0].name()
             )
         }))
