@@ -168,8 +168,10 @@ fn a_file_that_another_process_may_write_to_counts_as_held() {
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(writer.stdout.as_mut().unwrap()), &mut line).unwrap();
     let (code, _, error_text) = text(&["init", &data, "--force"]);
+    let (_, _, advice) = text(&["init", &data]);
     drop(writer.stdin.take());
     writer.wait().unwrap();
+    assert!(advice.contains("stop it, and then add `--force`"), "{advice}");
     assert_eq!(code, 1);
     assert!(error_text.contains(&format!("process {} has {log} open", writer.id())), "{error_text}");
     assert_eq!(text(&["init", &data, "--force"]).0, 0);

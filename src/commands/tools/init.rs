@@ -48,8 +48,7 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
     // The snapshot directory is created last, so an interrupted run leaves at most an empty log directory.
     let is_unused = !dirs.snapshots.exists() && dirs.logs.read_dir().is_ok_and(|mut entries| entries.next().is_none());
     if let Some(dir) = full.first().filter(|_| !args.force && !is_unused) {
-        let hint = "it may hold data. Use --force to remove it";
-        return Err(Failure::new(format!("{}: the directory exists, and {hint}", dir.display())));
+        return Err(refusal(args, &dirs, dir));
     }
     // Lock only the directories that exist: dataDir or dataLogDir may be new in the configuration.
     let held = match full[..] {
@@ -98,6 +97,19 @@ pub fn run(args: &Init, out: &mut Output) -> Result<u8, Failure> {
         None => writeln!(out, "No myid provided, be sure to specify it in {} if using non-standalone", myid.display())?,
     }
     Ok(0)
+}
+
+/// Says everything that is needed to initialize the existing `dir` anyway.
+fn refusal(args: &Init, dirs: &Dirs, dir: &Path) -> Failure {
+    let arguments = match args.data_dir.is_some() || args.configfile.is_some() {
+        true => "--force".into(),
+        false => format!("{} --force", default_config().display()),
+    };
+    let why = match in_use::evidence(dirs) {
+        Some(sign) => format!("a server holds this directory: {sign}. To remove its data, stop it, and then"),
+        None => "the directory exists, and it may hold data. To remove the data,".into(),
+    };
+    Failure::new(format!("{}: {why} add `{arguments}` to this command", dir.display()))
 }
 
 struct Target {
