@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """check.py OXKEEPER JARS [NAME...]: checks the manual. JARS is the directory with the jars of Apache ZooKeeper.
 
-NAME is "pages" (links and length) or a procedure of procedures.py. Without names, all of these run.
+NAME is "pages" (links and length) or a procedure of procedures.py. Without names, all of these run, and one journey from bare hosts.
+"journeys" runs all of journeys.py, and "package/NAME" or "source/NAME" one of them.
 "secured" runs the procedures on the secured example, and "secured/NAME" one of them.
 """
 
@@ -18,6 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import self_test
+from journeys import JOURNEYS
 from lab import REPOSITORY, BootError, Lab, why_unavailable
 from links import broken_links, markdown_files, unpackaged
 from pages import SHELL_LANGUAGES, Page
@@ -29,6 +31,8 @@ README_LINES_MAX = 150
 PROCEDURES_AT_ONCE = 3
 # The quick start has no configuration file.
 SECURED = [f"secured/{name}" for name in PROCEDURES if name != "quick-start"]
+GROUPS = {"secured": SECURED, "journeys": [*JOURNEYS]}
+JOURNEY_IN_CI = "source/deploy-and-replace"
 
 verdicts: Counter[str] = Counter()
 
@@ -73,9 +77,10 @@ def check_pages() -> None:
 
 
 def run_procedure(name: str, oxkeeper: Path, jars: Path) -> tuple[Reader, list[str], float]:
-    started, reader = time.monotonic(), (SecuredReader if name in SECURED else Reader)(Lab(oxkeeper, jars))
+    kind, installation, procedure = JOURNEYS.get(name) or (SecuredReader if name in SECURED else Reader, None, PROCEDURES[name.removeprefix("secured/")])
+    started, reader = time.monotonic(), kind(Lab(oxkeeper, jars, is_bare=installation is not None), installation)
     try:
-        PROCEDURES[name.removeprefix("secured/")](reader)
+        procedure(reader)
         problems = reader.differences
     except (Failure, BootError, subprocess.SubprocessError) as failure:
         problems = [*reader.differences, str(failure), reader.lab.journals()]
@@ -109,9 +114,9 @@ def check_coverage(followed: set[tuple[str, int]]) -> None:
 
 
 def main() -> int:
-    known = ["pages", *PROCEDURES]
-    names = [one for name in sys.argv[3:] or known for one in (SECURED if name == "secured" else [name])]
-    if len(sys.argv) < 3 or not set(names) <= {*known, *SECURED}:
+    known = ["pages", JOURNEY_IN_CI, *PROCEDURES]
+    names = [one for name in sys.argv[3:] or known for one in GROUPS.get(name, [name])]
+    if len(sys.argv) < 3 or not set(names) <= {*known, *SECURED, *JOURNEYS}:
         print(__doc__, "Names:", *known, file=sys.stderr)
         return 2
     if "pages" in names:

@@ -1,6 +1,6 @@
 """Test hosts on which the names, ports, paths and users that the manual prints are real.
 
-Each host has its own mount, network and PID namespaces (see host/boot). The hosts of a lab share a bridge in one more
+Each host has its own mount, network, PID and UTS namespaces (see host/boot). The hosts of a lab share a bridge in one more
 network namespace, and the directory /mnt/backup. The machine's own files, users and network are not changed.
 """
 
@@ -9,15 +9,16 @@ from __future__ import annotations
 import os
 import subprocess
 import tempfile
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[2]
-ADDRESSES = {f"zk{number}": f"10.0.0.{number}" for number in range(1, 6)}
-ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin", "HOME": "/root", "LC_ALL": "C.UTF-8"}
-COMMAND_SECONDS_MAX = 60
+ADDRESSES = {f"zk{number}": f"10.0.0.{number}" for number in range(1, 6)} | {"app1": "10.0.0.8", "app2": "10.0.0.9"}
+SWITCH_ADDRESS = "10.0.0.254"
+# On a bare host, the program in /opt stands for the one that `cargo install` has put on the PATH.
+ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/opt", "HOME": "/root", "LC_ALL": "C.UTF-8"}
+COMMAND_SECONDS_MAX = 180
 
 
 class BootError(Exception):
@@ -51,21 +52,29 @@ def _hold_namespaces(*arguments: str | Path) -> subprocess.Popen[str]:
 
 
 class Lab:
-    """Hosts zk1 to zk5. Each starts at its first use, with Oxkeeper installed and no service running."""
+    """Hosts zk1 to zk5, app1 and app2. Each starts at its first use, with no service running. Oxkeeper is installed, unless they are bare."""
 
-    def __init__(self, oxkeeper: Path, jars: Path) -> None:
+    def __init__(self, oxkeeper: Path, jars: Path, is_bare: bool = False) -> None:
+        self._kind = "bare" if is_bare else "installed"
         self._software = (REPOSITORY, oxkeeper, jars)
         self._directory = tempfile.TemporaryDirectory(prefix="oxkeeper-docs.")
         self._scratch = Path(self._directory.name)
         self._hosts: dict[str, subprocess.Popen[str]] = {}
         self._background: list[subprocess.Popen[bytes]] = []
         self._links = 0
-        self.after_boot: Callable[[str], None] = lambda host: None
-        (self._scratch / "root").mkdir()
-        (self._scratch / "backup").mkdir()
+        self._roots: dict[str, Path] = {}
+        for directory in ("root", "backup", "target"):
+            (self._scratch / directory).mkdir()
         names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
         (self._scratch / "hosts").write_text(f"127.0.0.1 localhost\n{names}")
-        self._switch = _hold_namespaces("--net", "sh", "-c", "ip link add switch up type bridge && echo ready && read _")
+        bridge = f"ip link add switch address 02:00:00:00:00:fe up type bridge && ip address add {SWITCH_ADDRESS}/24 dev switch"
+        self._switch = _hold_namespaces("--net", "sh", "-c", f"{bridge} && echo ready && read _")
+        self.network = Path(f"/proc/{self._switch.pid}/ns/net")
+        """A network namespace that reaches all hosts."""
+
+    def roots(self) -> dict[str, Path]:
+        """The root directories of the running hosts. Any thread may ask."""
+        return self._roots.copy()
 
     def run(self, host: str, command: str) -> Result:
         """Runs a shell command as root. The output has standard output and standard error, as a terminal shows them."""
@@ -91,6 +100,7 @@ class Lab:
 
     def destroy(self, host: str) -> None:
         """Kills the host's processes and discards its disk. The next use of the name starts a new host."""
+        self._roots.pop(host, None)
         self._hosts.pop(host).communicate()
 
     def journals(self) -> str:
@@ -107,14 +117,14 @@ class Lab:
     def _shell(self, host: str, command: str) -> list[str]:
         if host not in self._hosts:
             self._boot(host)
-            self.after_boot(host)
         namespaces = f"/proc/{self._hosts[host].pid}/ns"
-        enter = [f"--mount={namespaces}/mnt", f"--net={namespaces}/net", f"--pid={namespaces}/pid_for_children"]
+        enter = [f"--mount={namespaces}/mnt", f"--net={namespaces}/net", f"--uts={namespaces}/uts", f"--pid={namespaces}/pid_for_children"]
         return ["nsenter", *enter, "env", "-C", "/root", "bash", "-c", f"[ ! -f .oxkeeper-env ] || . ./.oxkeeper-env\n{command}"]
 
     def _boot(self, host: str) -> None:
         address = ADDRESSES[host]
-        process = _hold_namespaces("--mount", "--net", "--pid", "--kill-child", HERE / "host/boot", self._scratch, *self._software)
+        boot: list[str | Path] = [HERE / "host/boot", self._scratch, *self._software, host, self._kind]
+        process = _hold_namespaces("--mount", "--net", "--pid", "--uts", "--kill-child", *boot)
         self._hosts[host] = process
         self._links += 1
         link = f"link add port{self._links} up master switch type veth peer name eth0 netns {process.pid}"
@@ -122,3 +132,4 @@ class Lab:
         card = f"link set eth0 address 02:00:00:00:00:0{address[-1]} up\naddress add {address}/24 dev eth0"
         for holder, commands in [(self._switch, link), (process, card)]:
             subprocess.run(["nsenter", f"--net=/proc/{holder.pid}/ns/net", "ip", "-batch", "-"], input=f"{commands}\n", text=True, env=ENVIRONMENT, check=True)
+        self._roots[host] = Path(f"/proc/{process.pid}/root")

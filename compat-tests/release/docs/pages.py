@@ -9,7 +9,7 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-PROMPT = re.compile(r"\$ |root@zk(?:(\d)|\{([\d,]+)\})# ")
+PROMPT = re.compile(r"\$ |root@(zk|app)(?:(\d)|\{([\d,]+)\})# ")
 FENCE = re.compile(r"( *)(`{3,})(\w*)")
 HEADING = re.compile(r"#{1,6} +(.*)")
 STEP = re.compile(r"(\d+)\. ")
@@ -49,8 +49,8 @@ class Block:
             elif self.language != "console":
                 commands.append(Command(number, [DEFAULT_HOST], line, None))
             elif prompt:
-                ids = prompt[1] or prompt[2]
-                hosts = [f"zk{one}" for one in ids.split(",")] if ids else [DEFAULT_HOST]
+                ids = prompt[2] or prompt[3]
+                hosts = [f"{prompt[1]}{one}" for one in ids.split(",")] if ids else [DEFAULT_HOST]
                 commands.append(Command(number, hosts, line[prompt.end() :], []))
             elif commands and commands[-1].expected is not None:
                 commands[-1].expected.append(line)

@@ -19,12 +19,16 @@ PAGES = [README, MIGRATE, ENSEMBLE, BACKUP, RECOVERY, TROUBLESHOOTING, INCIDENT]
 
 MEMBERS = ["zk1", "zk2", "zk3"]
 DATA = "/var/lib/zookeeper/version-2"
+# The settings of the secured example that ZooKeeper 3.9 lacks.
+UNKNOWN_TO_JAVA = "metricsProvider"
 RCLONE_CONF = "/etc/oxkeeper/rclone.conf"
 STANDALONE = "dataDir=/var/lib/zookeeper\nclientPort=2181\n"
+THREE_MEMBERS = STANDALONE + "tickTime=2000\ninitLimit=10\nsyncLimit=5\n" + "".join(f"server.{n}=zk{n}:2888:3888\n" for n in (1, 2, 3))
 
 
 def configure(reader: Reader, host: str, zoo_cfg: str) -> None:
     reader.shell(host, f"printf %s {shlex.quote(zoo_cfg)} >/etc/zookeeper/zoo.cfg; echo {host[-1]} >/var/lib/zookeeper/myid")
+    reader.secure(host)
 
 
 def wait_until_serving(reader: Reader, hosts: Iterable[str]) -> None:
@@ -35,16 +39,40 @@ def wait_until_serving(reader: Reader, hosts: Iterable[str]) -> None:
 def start(reader: Reader, unit: str, hosts: list[str], zoo_cfg: str) -> None:
     """Starts new servers and creates /app/config with the data v1."""
     for host in hosts:
+        # On a bare host, the Java server brings its user and its directories.
+        reader.shell(host, "id zookeeper || { useradd --system zookeeper; install -d -o zookeeper /etc/zookeeper /var/lib/zookeeper; }")
         configure(reader, host, zoo_cfg)
+        if unit == "zookeeper":
+            reader.shell(host, f"sed -i -E '/^({UNKNOWN_TO_JAVA})/d' /etc/zookeeper/zoo.cfg")
         reader.shell(host, f"systemctl start {unit}")
     wait_until_serving(reader, hosts)
     create_app(reader)
 
 
-def deploy(reader: Reader) -> None:
-    reader.follow(ENSEMBLE, "Deploy an ensemble")
+def configure_ensemble(reader: Reader) -> None:
+    for host in MEMBERS:
+        reader.install(host)
+    reader.follow(ENSEMBLE, "Deploy an ensemble", steps=[2])
+
+
+def start_ensemble(reader: Reader) -> None:
+    configure_ensemble(reader)
+    reader.follow(ENSEMBLE, "Deploy an ensemble", steps=[3])
+    for host in MEMBERS:
+        reader.secure(host)
+    reader.follow(ENSEMBLE, "Deploy an ensemble", steps=[5])
     check_members(reader)
+
+
+def deploy(reader: Reader) -> None:
+    start_ensemble(reader)
     create_app(reader)
+
+
+def prepare_host(reader: Reader, host: str) -> None:
+    reader.install(host)
+    reader.follow(ENSEMBLE, "Prepare a new host", aliases={"zk4": host})
+    reader.secure(host)
 
 
 def create_app(reader: Reader) -> None:
@@ -116,8 +144,9 @@ def try_observer(reader: Reader) -> None:
         return int(json.loads(reader.shell("zk4", "oxkeeper status --wait --json"))["observers"][0]["matching_transactions"])
 
     section = "Try it as an observer"
-    start(reader, "zookeeper", MEMBERS, reader.file(README, "Three members"))
+    start(reader, "zookeeper", MEMBERS, THREE_MEMBERS)
     before = voters_files(), cli(reader, "config")
+    prepare_host(reader, "zk4")
     reader.follow(MIGRATE, section, steps=[1])
     counted = matching()
     cli(reader, "set /app/config v2")
@@ -146,7 +175,13 @@ def try_observer(reader: Reader) -> None:
 
 
 def migrate_ensemble(reader: Reader) -> None:
-    start(reader, "zookeeper", MEMBERS, reader.file(README, "Three members"))
+    start(reader, "zookeeper", MEMBERS, THREE_MEMBERS)
+    migrate_and_go_back(reader)
+
+
+def migrate_and_go_back(reader: Reader) -> None:
+    for host in MEMBERS:
+        reader.install(host)
     for host in leader_last(reader, MEMBERS):
         reader.follow(MIGRATE, "Check first", on=host)
         reader.follow(MIGRATE, "Migrate an ensemble", on=host)
@@ -180,14 +215,25 @@ def upgrade_and_replace(reader: Reader) -> None:
         check_members(reader)
     reader.follow(ENSEMBLE, "Upgrade or restart the members", steps=[3])
     handle_incidents(reader)
-    reader.lab.destroy("zk3")
-    reader.follow(ENSEMBLE, "Replace a member")
-    check_members(reader)
+    replace(reader)
     expect_app(reader, MEMBERS)
+
+
+def replace(reader: Reader) -> None:
+    reader.lab.destroy("zk3")
+    reader.follow(ENSEMBLE, "Replace a member", steps=[2])
+    prepare_host(reader, "zk3")
+    reader.follow(ENSEMBLE, "Replace a member", steps=[4])
+    check_members(reader)
 
 
 def grow_and_shrink(reader: Reader) -> None:
     deploy(reader)
+    add_and_remove(reader)
+
+
+def add_and_remove(reader: Reader) -> None:
+    prepare_host(reader, "zk4")
     reader.follow(ENSEMBLE, "Add a member", steps=[2, 3])
     for host in leader_last(reader, MEMBERS):
         reader.follow(ENSEMBLE, "Add a member", steps=[4], on=host)
@@ -207,15 +253,20 @@ def grow_and_shrink(reader: Reader) -> None:
     expect_app(reader, MEMBERS)
 
 
-def reconfig(reader: Reader) -> None:
-    deploy(reader)
+def add_with_reconfig(reader: Reader) -> None:
     for host in leader_last(reader, MEMBERS):
         reader.follow(ENSEMBLE, "Enable reconfig", on=host)
         check_members(reader)
+    prepare_host(reader, "zk4")
     reader.follow(ENSEMBLE, "Add a member with reconfig")
     wait_until_serving(reader, [*MEMBERS, "zk4"])
     expect_voters(reader, [*MEMBERS, "zk4"])
     expect_app(reader, ["zk4"])
+
+
+def reconfig(reader: Reader) -> None:
+    deploy(reader)
+    add_with_reconfig(reader)
     reader.follow(ENSEMBLE, "Remove a member with reconfig")
     check_members(reader)
     expect_voters(reader, MEMBERS)
@@ -238,6 +289,40 @@ def restore_backup(reader: Reader) -> None:
     reader.follow(BACKUP, "Restore on every member", values={"/mnt/backup/week-47": "/mnt/backup/snapshot"})
     check_members(reader)
     expect_app(reader, MEMBERS)
+
+
+def restore_on_new_hosts(reader: Reader) -> None:
+    """Needs a running ensemble with /app/config. Its leader changes after the backup, so that the fencing tokens decrease."""
+
+    def next_token() -> int:
+        path = cli(reader, "create -s /token-").split()[-1]
+        return int(cli(reader, f"stat {path}").split("cZxid = ")[1].split()[0], 16)
+
+    def raise_epoch_twice() -> None:
+        for _ in range(2):
+            reader.follow(BACKUP, "Fencing tokens after a restore")
+
+    reader.follow(BACKUP, "Take a backup")
+    raise_epoch_twice()
+    highest = next_token()
+
+    for host in MEMBERS:
+        reader.lab.destroy(host)
+    configure_ensemble(reader)
+    for host in MEMBERS:
+        reader.secure(host)
+    reader.follow(BACKUP, "Restore on new hosts")
+    check_members(reader)
+    expect_app(reader, MEMBERS)
+
+    expect(next_token() < highest, True, "the fencing token has decreased")
+    raise_epoch_twice()
+    expect(next_token() > highest, True, "the fencing token is the highest again")
+
+
+def lost_hosts(reader: Reader) -> None:
+    deploy(reader)
+    restore_on_new_hosts(reader)
 
 
 def serve_remote(reader: Reader, clients: list[str]) -> None:
@@ -385,7 +470,7 @@ def lost_quorum(reader: Reader) -> None:
 
 def superseded_files(reader: Reader) -> None:
     """Two empty members start before the survivor, which takes their data because self-healing is off."""
-    zoo_cfg = reader.file(README, "Three members") + "\nselfHealing.enabled=false\n"
+    zoo_cfg = THREE_MEMBERS + "selfHealing.enabled=false\n"
     # With only two running, zk1 is in the first quorum. Had it joined later, it would have superseded files already.
     start(reader, "oxkeeper", ["zk1", "zk2"], zoo_cfg)
     configure(reader, "zk3", zoo_cfg)
@@ -417,6 +502,7 @@ PROCEDURES: dict[str, Callable[[Reader], None]] = {
         reconfig,
         upgrade_and_replace,
         restore_backup,
+        lost_hosts,
         restore_point_in_time,
         restore_subtree,
         damaged_member,

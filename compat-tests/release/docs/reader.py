@@ -14,20 +14,47 @@ WAIT_SECONDS_MAX = 40
 # A reader repeats these while a server starts or an election runs. All other commands get one attempt.
 REPEATABLE = re.compile(r"oxkeeper 4lw|oxkeeper status \|\||journalctl|oxkeeper cli (-q )?(-server \S+ )?(sync|get|ls|config)\b")
 
+INSTALL = "docs/install.md"
+PACKAGE = "Debian package and RPM"
+WITHOUT_PACKAGE = "Without a package"
+# The package gets the program under test, without its debug symbols, instead of an optimized build.
+RELEASE = "objcopy --strip-debug /opt/oxkeeper /tmp/oxkeeper && RELEASE_BINARY=/tmp/oxkeeper RELEASE_PROFILE=dev RELEASE_GLIBC=system scripts/release"
+
 
 class Failure(Exception):
     """A procedure cannot go on."""
 
 
 class Reader:
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, installation: str | None = None) -> None:
         self.lab = lab
+        self._installation = installation
+        """The section of the Install page for a lab with bare hosts."""
         self.followed: set[tuple[str, int]] = set()
         """Page and line of each block that was run."""
         self.differences: list[str] = []
         """Commands that succeeded, but printed something else than their page shows."""
         self.replacements: dict[str, str] = {}
         """What this reader's set-up changes in every command and its output."""
+
+    def install(self, host: str) -> None:
+        """Installs Oxkeeper on a bare host. Without a configuration, not even a hasty start may lead to a server."""
+        if self._installation is None:
+            return
+        has_configuration = self.lab.run(host, "test -e /etc/zookeeper/zoo.cfg").code == 0
+
+        if self._installation == PACKAGE and self.lab.run(host, "test -e target/dist").code != 0:
+            self.follow(INSTALL, PACKAGE, steps=[1], on=host, values={"scripts/release": RELEASE})
+        self.follow(INSTALL, self._installation, steps=[2], on=host)
+        self.shell(host, "test ! -e /run/oxkeeper.pid")
+
+        if not has_configuration:
+            self.shell(host, "systemctl start oxkeeper")
+            self.wait_for(host, "journalctl -u oxkeeper -o cat", "zoo.cfg: cannot be read")
+            self.shell(host, "systemctl stop oxkeeper")
+
+    def secure(self, host: str) -> None:
+        """Runs when a host has its zoo.cfg, before the first start. The default set-up has no further steps."""
 
     def finish_deployment(self) -> None:
         """Runs when new servers serve for the first time. The default set-up has no further steps."""
@@ -44,11 +71,14 @@ class Reader:
         steps: Container[int | None] | None = None,
         on: str = DEFAULT_HOST,
         values: Mapping[str, str] | None = None,
+        aliases: Mapping[str, str] | None = None,
+        only: str | None = None,
     ) -> None:
         """Runs the shell blocks of a section, or of some of its numbered steps.
 
         `on` takes the place of zk1 in the prompts, for steps that are repeated on each member. `values` replaces example
-        values that the page tells the reader to replace, such as a zxid from earlier output.
+        values that the page tells the reader to replace, such as a zxid from earlier output. `aliases` renames other
+        hosts in the prompts, and `only` takes the place of every prompt.
         """
         blocks = [block for block in _blocks(page, section) if block.language in SHELL_LANGUAGES and not block.not_run]
         blocks = [block for block in blocks if steps is None or block.step in steps]
@@ -59,9 +89,11 @@ class Reader:
             for command in block.commands():
                 for example, value in (values or {}).items():
                     command.text = command.text.replace(example, value)
+                    command.expected = command.expected and [line.replace(example, value) for line in command.expected]
                 command.text = self._adapt(command.text)
                 command.expected = command.expected and [self._adapt(line) for line in command.expected]
-                for host in [on] if command.hosts == [DEFAULT_HOST] else command.hosts:
+                hosts = [on] if command.hosts == [DEFAULT_HOST] else [(aliases or {}).get(host, host) for host in command.hosts]
+                for host in [only] if only else hosts:
                     self._type(page, host, command, block.keeps_running)
 
     def file(self, page: str, section: str) -> str:

@@ -2,6 +2,7 @@
 # run.sh [NAME...]: checks the manual against the Oxkeeper in SERVER_CMD. See README.md in this directory.
 # scenario: needs=oxkeeper,java,ip,openssl,rclone load=1
 # scenario: name=docs-secured args=secured needs=oxkeeper,root,java,ip,openssl,rclone minutes=8 slow="repeats every procedure with TLS and SASL"
+# scenario: name=docs-journeys args=journeys needs=oxkeeper,root,java,ip,openssl,rclone minutes=8 slow="builds and installs the Debian package on each way through the manual"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
 { choose_server && resolve zookeeper; } || exit 1

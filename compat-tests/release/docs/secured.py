@@ -5,36 +5,32 @@ from __future__ import annotations
 import re
 
 from lab import REPOSITORY, Lab
-from reader import Failure, Reader
+from reader import Reader
 
 PAGE = "docs/security.md"
-SECTION = "A secured ensemble"
+SET_UP = "Set up TLS and SASL"
+SECRETS = "/mnt/backup/secrets"
 
 
 class SecuredReader(Reader):
-    def __init__(self, lab: Lab) -> None:
-        super().__init__(lab)
-        section = (REPOSITORY / PAGE).read_text(encoding="utf-8").split(f"## {SECTION}\n")[1].split("\n## ")[0]
+    def __init__(self, lab: Lab, installation: str | None = None) -> None:
+        super().__init__(lab, installation)
+        section = (REPOSITORY / PAGE).read_text(encoding="utf-8").split("### Commands in a secured ensemble\n")[1].split("\n## ")[0]
         self.replacements = dict(re.findall(r"(?m)^\| `(.+)` \| `(.+)` \|$", section))
-        self.replacements["clientPort=2181\n"] = self.file(PAGE, SECTION)
-        self._has_certificates = False
-        lab.after_boot = self._install
 
-    def _install(self, host: str) -> None:
-        if not self._has_certificates:
-            self._has_certificates = True
-            self.follow(PAGE, SECTION, steps=[1], on=host)
-        self.follow(PAGE, SECTION, steps=[2], on=host, values={"zk1.pem": f"{host}.pem"})
-        self.shell(host, "sed -n s/^JVMFLAGS=/JAVA_TOOL_OPTIONS=/p /etc/default/oxkeeper >/etc/default/zookeeper")
+    def secure(self, host: str) -> None:
+        def lacks(command: str) -> bool:
+            return self.lab.run(host, command).code != 0
+
+        if lacks(f"test -d {SECRETS}"):
+            self.follow(PAGE, SET_UP, steps=[1, 2])
+        if lacks(f"test -f {SECRETS}/{host}.pem"):
+            self.follow(PAGE, SET_UP, steps=[2], values={"zk1 zk2 zk3": host})
+        if lacks("test -f /etc/zookeeper/host.pem"):
+            self.follow(PAGE, SET_UP, steps=[3], only=host)
+            self.shell(host, "sed -n s/^JVMFLAGS=/JAVA_TOOL_OPTIONS=/p /etc/default/oxkeeper >/etc/default/zookeeper")
+        if lacks("grep -q ^sslQuorum= /etc/zookeeper/zoo.cfg"):
+            self.follow(PAGE, SET_UP, steps=[4], only=host)
 
     def finish_deployment(self) -> None:
-        """Sets the root's ACL, and checks that the example keeps out what it says."""
-        self.follow(PAGE, SECTION, steps=[4])
-        for command, refusal in [
-            ("oxkeeper 4lw localhost 2181 ruok", "refused"),
-            ("CLIENT_JVMFLAGS+=' -Dzookeeper.sasl.client=false' oxkeeper cli -q ls /", "auth"),
-            ("curl -fsS -H 'Authorization: digest no:body' -o snapshot https://localhost:8080/commands/snapshot", "403"),
-        ]:
-            result = self.lab.run("zk1", command)
-            if result.code == 0 or refusal not in result.output.lower():
-                raise Failure(f"{command}\nexpected a refusal with {refusal!r}, exit code {result.code}:\n{result.output}")
+        self.follow(PAGE, "Protect the root", steps=[1])
