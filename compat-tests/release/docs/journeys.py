@@ -94,6 +94,8 @@ def deploy_secured(reader: Reader, watcher: Watcher) -> None:
     reader.follow(PAGE, "Protect the root")
     add_application(reader, "app", "app1")
     reader.follow(PAGE, "Admit Prometheus")
+    for host in MEMBERS:
+        expect("session secrets in session.secretFile" in reader.shell(host, "oxkeeper check --no-data"), True, f"{host} has a secret")
     mark_tree(reader, watcher)
 
 

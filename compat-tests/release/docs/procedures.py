@@ -20,7 +20,7 @@ PAGES = [README, MIGRATE, ENSEMBLE, BACKUP, RECOVERY, TROUBLESHOOTING, INCIDENT]
 MEMBERS = ["zk1", "zk2", "zk3"]
 DATA = "/var/lib/zookeeper/version-2"
 # The settings of the secured example that ZooKeeper 3.9 lacks.
-UNKNOWN_TO_JAVA = "metricsProvider"
+UNKNOWN_TO_JAVA = "metricsProvider|session.secretFile"
 RCLONE_CONF = "/etc/oxkeeper/rclone.conf"
 STANDALONE = "dataDir=/var/lib/zookeeper\nclientPort=2181\n"
 THREE_MEMBERS = STANDALONE + "tickTime=2000\ninitLimit=10\nsyncLimit=5\n" + "".join(f"server.{n}=zk{n}:2888:3888\n" for n in (1, 2, 3))
