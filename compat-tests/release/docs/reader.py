@@ -38,20 +38,14 @@ class Reader:
         """What this reader's set-up changes in every command and its output."""
 
     def install(self, host: str) -> None:
-        """Installs Oxkeeper on a bare host. Without a configuration, not even a hasty start may lead to a server."""
+        """Installs Oxkeeper on a bare host. That must not start the service."""
         if self._installation is None:
             return
-        has_configuration = self.lab.run(host, "test -e /etc/zookeeper/zoo.cfg").code == 0
 
         if self._installation == PACKAGE and self.lab.run(host, "test -e target/dist").code != 0:
             self.follow(INSTALL, PACKAGE, steps=[1], on=host, values={"scripts/release": RELEASE})
         self.follow(INSTALL, self._installation, steps=[2], on=host)
         self.shell(host, "test ! -e /run/oxkeeper.pid")
-
-        if not has_configuration:
-            self.shell(host, "systemctl start oxkeeper")
-            self.wait_for(host, "journalctl -u oxkeeper -o cat", "zoo.cfg: cannot be read")
-            self.shell(host, "systemctl stop oxkeeper")
 
     def secure(self, host: str) -> None:
         """Runs when a host has its zoo.cfg, before the first start. The default set-up has no further steps."""

@@ -98,7 +98,6 @@ system="$WORK/system"
 cp -a "$BASE" "$system"
 package() { rpm --root "$system" --nodeps "$@" >>"$WORK/rpm.log" 2>&1; }
 if package --install "$DIST"/oxkeeper-*."$(uname -m)".rpm && [ "$(chroot "$system" stat -c %U:%a /var/lib/zookeeper)" = zookeeper:750 ] &&
-    cp "$system/usr/share/oxkeeper/zoo_sample.cfg" "$system/etc/zookeeper/zoo.cfg" &&
     echo '# edited' >>"$system/etc/zookeeper/zoo.cfg" && package --upgrade --replacepkgs "$DIST"/oxkeeper-*."$(uname -m)".rpm &&
     chroot "$system" oxkeeper version >/dev/null && package --erase oxkeeper && [ ! -e "$system/usr/bin/oxkeeper" ] &&
     grep -q '^dataDir=' "$system/etc/zookeeper/zoo.cfg" && grep -q '^# edited' "$system/etc/zookeeper/zoo.cfg"; then

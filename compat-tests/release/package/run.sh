@@ -59,8 +59,7 @@ deb() {
 
     # The scripts start the server here. The unit runs in ../guest.
     port="$(free_ports 3)"
-    [ ! -e "$tree/etc/zookeeper/zoo.cfg" ] && pass package/no-sample || fail package/no-sample "the service could start on the sample"
-    sed "s/^clientPort=.*/clientPort=$port\nadmin.enableServer=false/" "$tree/usr/share/oxkeeper/zoo_sample.cfg" >"$tree/etc/zookeeper/zoo.cfg"
+    sed -i "s/^clientPort=.*/clientPort=$port\nadmin.enableServer=false/" "$tree/etc/zookeeper/zoo.cfg"
     chroot "$tree" oxkeeper init >/dev/null
     local problem
     problem="$(unshare --mount --pid --fork chroot "$tree" /usr/bin/env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin \
@@ -70,7 +69,6 @@ deb() {
         pass package/again || fail package/again "$(tail -n 2 "$WORK/again.log")"
     chroot "$tree" dpkg -r oxkeeper >"$WORK/remove.log" 2>&1 && [ ! -e "$tree/usr/bin/oxkeeper" ] && [ -e "$tree/etc/zookeeper/zoo.cfg" ] &&
         pass package/remove || fail package/remove "$(tail -n 2 "$WORK/remove.log")"
-    rm "$tree/etc/zookeeper/zoo.cfg"
     chroot "$tree" dpkg -P oxkeeper >"$WORK/purge.log" 2>&1 && [ ! -e "$tree/etc/zookeeper" ] && [ -e "$tree/var/lib/zookeeper/version-2" ] &&
         pass package/purge || fail package/purge "$(tail -n 2 "$WORK/purge.log"; ls "$tree/etc/zookeeper")"
 
