@@ -161,7 +161,7 @@ fn check_files(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
 fn check_archives(dirs: &Dirs, report: &mut Report) -> Result<(), Failure> {
     let archives = Archive::list(&RealDisk, dirs)?;
     let Some(newest) = archives.last() else { return Ok(()) };
-    let text = format!("the history before a SNAP sync or a repair is in history-*; the newest is {}", newest.name());
+    let text = format!("files from before a SNAP sync or a repair are in history-*; the newest is {}", newest.name());
     let remedy = "history, undelete and restore read these files, and a purge removes them. --all checks them";
     report.findings.push(Finding::new(Level::Fine, text).remedy(remedy));
     if !report.covers_all {

@@ -330,7 +330,7 @@ pub(crate) fn history(args: &History, out: &mut Output) -> Result<u8, Failure> {
     match gaps.is_empty() {
         true => Ok(0),
         false => Err(Failure::new(format!(
-            "The history is incomplete. Another member or a backup may have the missing transactions.\n{}",
+            "The list is incomplete. Another member or a backup may have the missing transactions.\n{}",
             Vec::from_iter(gaps.into_iter().map(|gap| gap.what)).join("\n")
         ))),
     }
