@@ -14,12 +14,21 @@ fn reference() -> String {
     let mut out = String::new();
     for entries in ENTRIES.chunk_by(|a, b| a.key.topic == b.key.topic) {
         let topic = entries[0].key.topic;
-        out += &format!("\n## {topic}\n\n| Key | Default | Value | Description |\n|---|---|---|---|\n");
+        out += &format!("\n## {topic}\n\n");
+
+        // The server ignores these keys, so a reader needs only their names.
+        if topic.starts_with("Accepted") {
+            let names = Vec::from_iter(entries.iter().map(|entry| name(&entry.key)));
+            out += &format!("{}\n", names.join(",\n"));
+            continue;
+        }
+
+        out += "| Key | Default | Value | Description |\n|---|---|---|---|\n";
         for key in entries.iter().map(|entry| &entry.key) {
-            out += &row([name(key), default(key), value(key), description(key.doc, key.applies, topic)]);
+            out += &row([name(key), default(key), value(key), description(key.doc, key.applies)]);
         }
         for family in FAMILIES.iter().filter(|family| family.topic == topic) {
-            let (example, text) = (format!("`{}`", family.example), description(family.doc, family.applies, topic));
+            let (example, text) = (format!("`{}`", family.example), description(family.doc, family.applies));
             out += &row([example, "unset".into(), "as in this example".into(), text]);
         }
     }
@@ -61,9 +70,9 @@ fn value(key: &Key) -> String {
     }
 }
 
-fn description(doc: &str, applies: Applies, topic: &str) -> String {
+fn description(doc: &str, applies: Applies) -> String {
     let text = doc.replace('<', "&lt;").replace('*', "\\*");
-    match applies == Applies::Now || topic.starts_with("Accepted") {
+    match applies == Applies::Now {
         true => text,
         false => format!("{text} **No effect.**"),
     }
