@@ -6,6 +6,7 @@
 // A file passes through `properties.rs` (syntax), `load.rs` (values), `servers.rs` (members) and `rules.rs`
 // (consistency). Only `table.rs` may spell a key's name. Must not depend on any layer but `wire`.
 
+mod accepted_table;
 pub(crate) mod address_families;
 mod client_limits;
 pub mod dynamic;
