@@ -62,6 +62,7 @@ fn children_and_ephemerals_are_named_although_no_client_lists_them() {
     for xid in 0..400 {
         world.create(client, xid, &format!("/a/{xid:0200}"), EPHEMERAL);
         world.settle();
+        world.replies(client);
     }
 
     let text = logged(|| world.advance(2 * TIMES.tick_ms));

@@ -48,7 +48,7 @@ fn a_reply_is_logged_once_if_a_default_client_refuses_it() {
                 assert_eq!(world.raw(client).len(), length + 4);
             }
         });
-        assert_eq!(text.matches(&format!("path={path:?}")).count(), lines, "{text}");
+        assert_eq!(text.matches(&format!("path={path:?} length=")).count(), lines, "{text}");
     }
 }
 
