@@ -149,6 +149,8 @@ fn report(config: &Config) -> Report {
         reason: Some(REASON.into()),
         disk: disks.min_by_key(|disk| disk.free_percent()),
         membership: config.is_quorum().then(|| config.more.ensemble.to_string()),
+        // No secret is loaded. Without this field, `status` would assume the passwords of Apache ZooKeeper.
+        session_secrets: config.session_secret_file().map(|_| Default::default()),
         ..Report::default()
     }
 }

@@ -1,4 +1,4 @@
-//! Whether the other voters could elect a leader and commit if one member stopped. No I/O.
+//! Whether the other voters could elect a leader, commit, and take over the clients if one member stopped. No I/O.
 
 use super::findings::Cause;
 use super::status::{MemberStatus, Status, failures_tolerated};
@@ -12,11 +12,17 @@ impl Status {
     /// The error says why this member must keep running.
     pub(crate) fn can_stop(&self, id: i64) -> Result<(), String> {
         // Both ends of a broken election link are reported as sick, but either can be in a quorum without the other.
-        let is_sound =
-            |one: &MemberStatus| one.is_synced && one.causes.iter().all(|cause| *cause == Cause::ElectionPort);
+        let is_sound = |one: &MemberStatus| {
+            one.is_synced && !one.has_full_disk() && one.causes.iter().all(|cause| *cause == Cause::ElectionPort)
+        };
         let others = Vec::from_iter(self.members.iter().filter(|one| one.id != id && one.voter && is_sound(one)));
         if self.failures_tolerated.is_none() || !is_quorum(&self.ensemble, &others) {
             return Err("the other healthy voters are no quorum".into());
+        }
+        if let Some(other) = self.refuser_of_clients(id) {
+            return Err(format!(
+                "its clients would lose their sessions on server.{other}, which lacks their session secret"
+            ));
         }
         match broken_link(&others).filter(|_| !has_connected_quorum(&self.ensemble, others)) {
             Some((_, why)) => Err(format!("the other voters could not elect a leader, because {why}")),

@@ -14,6 +14,7 @@ use super::status::{Observation, Status};
 use crate::config::address_families::look_up;
 use crate::config::{Config, Ensemble, Member, SystemProperties};
 use crate::disk::process_scan;
+use crate::wire::printable::escape;
 
 /// How long the other named servers are waited for once one has supplied the server list.
 const GRACE: Duration = Duration::from_millis(100);
@@ -72,6 +73,10 @@ impl Answers {
         true
     }
 
+    fn has_seed(&self, server: &str) -> bool {
+        self.seeds.iter().any(|seed| seed.address == server)
+    }
+
     /// Why each server that is no seed is none.
     fn unanswered(&self) -> Vec<String> {
         let late = self.pending.iter().map(|server| format!("{server}: {}", timed_out()));
@@ -99,7 +104,7 @@ impl Prober {
         }
         let grace = deadline.min(Instant::now() + GRACE);
         while answers.receive(grace) {}
-        let status = self.survey_from(&answers.seeds, None)?;
+        let mut status = self.survey_from(&answers.seeds, None)?;
 
         // The survey has asked the members. Any other server may be a separate one, however slow it is.
         let is_member = |server: &String| status.members.iter().any(|member| member.address.as_ref() == Some(server));
@@ -107,6 +112,11 @@ impl Prober {
 
         answers.seeds.sort_by_key(|seed| servers.iter().position(|server| *server == seed.address));
         self.refuse_separate(&status, &answers.seeds, &answers.unanswered())?;
+
+        // A mistyped address in a connect string would otherwise go unnoticed. A member has a row of its own.
+        let strangers = servers.iter().filter(|server| !is_member(server) && !answers.has_seed(server));
+        let warnings = Vec::from_iter(strangers.map(|server| format!("no member serves at {}", escape(server))));
+        status.warnings.extend(warnings);
         Ok(status)
     }
 
@@ -321,7 +331,7 @@ fn seed(prober: &Prober, server: &str, read_config: &ReadConfig) -> Result<Seed,
     let mut report = result.unwrap_or_else(|| prober.report(server)).map_err(|error| format!("{server}: {error}"))?;
     if report.membership.is_none() && report.role != Role::Standalone {
         if let Some(reason) = &report.reason {
-            return Err(format!("{server} is not serving: {}", crate::wire::printable::escape(reason)));
+            return Err(format!("{server} is not serving: {}", escape(reason)));
         }
         if !report.role.serves() {
             return Err(format!(

@@ -10,6 +10,7 @@ use super::findings::Findings;
 use super::peers::PeerView;
 use super::session_secrets::SecretsReport;
 use crate::config::Ensemble;
+use crate::disk::SPACE_TO_RESTART;
 
 /// Oxkeeper responds with a [`Report`]. Apache ZooKeeper ignores the last byte, as it does a line end, and runs `srvr`.
 /// A new four-letter word would put a warning into its log each time.
@@ -134,6 +135,11 @@ impl DiskSpace {
 
     pub(crate) fn free_percent(self) -> u64 {
         (u128::from(self.free_bytes) * 100).checked_div(self.size_bytes.into()).map_or(100, |percent| percent as u64)
+    }
+
+    /// Whether the next few writes can fail. A small volume may never have much free space, so its share counts too.
+    pub(crate) fn is_full(self) -> bool {
+        self.free_bytes < SPACE_TO_RESTART && self.free_percent() < 10
     }
 }
 

@@ -90,6 +90,19 @@ impl Status {
         members.chain(clients).map(|note| escape(&note).into_owned()).collect()
     }
 
+    /// Another member that would refuse the password of a client that is connected to this member.
+    pub(super) fn refuser_of_clients(&self, id: i64) -> Option<i64> {
+        let member = self.member(id).ok()?;
+        if !member.is_synced || member.clients == Some(0) {
+            return None;
+        }
+
+        let mut others = self.known_secrets();
+        let own = others.remove(&id)?;
+        let refuses = |other: &SecretsReport| own.in_use().any(|name| !other.accepted.contains(name));
+        others.into_iter().find(|(_, other)| refuses(other)).map(|(other, _)| other)
+    }
+
     fn known_secrets(&self) -> BTreeMap<i64, SecretsReport> {
         self.members.iter().filter_map(|member| Some((member.id, SecretsReport::of(member)?))).collect()
     }
@@ -161,6 +174,7 @@ mod tests {
             for (before, after) in steps.iter().zip(&steps[1..]) {
                 for members in [[*after, *before, *before], [*before, *after, *after], [*after; 3]] {
                     let status = status(members);
+                    assert_eq!([1, 2, 3].map(|id| status.refuser_of_clients(id)), [None; 3], "{members:?}");
                     assert_eq!((status.health, status.warnings), (Health::Healthy, Vec::new()), "{members:?}");
                 }
             }
@@ -180,6 +194,13 @@ mod tests {
             assert_eq!(status.health, Health::Degraded, "{members:?}");
             assert!(status.warnings.iter().any(|warning| warning.contains(expected)), "{:?}", status.warnings);
         }
+    }
+
+    #[test]
+    fn a_member_cannot_stop_while_another_would_refuse_its_clients() {
+        let status = status(["b", "b a+a", "b"]);
+
+        assert_eq!([1, 2, 3].map(|id| status.can_stop(id).is_ok()), [true, false, true]);
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub(crate) enum Health {
     /// There is one leader, and every member is synced with it.
     Healthy,
     /// There is a quorum, but a member is down, is sick, lags, runs twice, has other data or has reached a budget.
-    /// Or a member refuses session passwords that are in use.
+    /// Or a member has a full disk, or refuses session passwords that are in use.
     Degraded,
     /// There is no quorum.
     Unavailable,
@@ -121,7 +121,7 @@ impl Status {
         let problem = member.problem.as_ref().map_or_else(String::new, |problem| format!("; {problem}"));
 
         Status {
-            health: if member.healthy && !member.is_over_budget() { Health::Healthy } else { Health::Degraded },
+            health: if member.is_dependable() && !member.is_over_budget() { Health::Healthy } else { Health::Degraded },
             summary: format!("a standalone server, without redundancy{problem}"),
             leader: None,
             failures_tolerated: Some(0),
@@ -149,7 +149,7 @@ impl Status {
         };
         // A sick member that still serves keeps the ensemble available, but adds no redundancy.
         let has_quorum = leader.is_some() && margin(|member| member.is_synced).is_some();
-        let failures_tolerated = has_quorum.then(|| margin(|member| member.healthy).unwrap_or(0));
+        let failures_tolerated = has_quorum.then(|| margin(MemberStatus::is_dependable).unwrap_or(0));
         let may_serve =
             |one: &MemberStatus| one.state == UNKNOWN || one.report.as_ref().is_some_and(|it| it.role.serves());
         let any_serves = members.iter().filter_map(|one| one.report.as_ref()).any(|report| report.role.serves());
@@ -162,7 +162,9 @@ impl Status {
             None if is_open => Health::Unknown,
             None => Health::Unavailable,
             _ if members.iter().any(MemberStatus::is_over_budget) || !duplicates.is_empty() => Health::Degraded,
-            _ if members.iter().all(|member| member.healthy && member.digest_matches != Some(false)) => Health::Healthy,
+            _ if members.iter().all(|member| member.is_dependable() && member.digest_matches != Some(false)) => {
+                Health::Healthy
+            }
             _ => Health::Degraded,
         };
         let warnings = members.iter().flat_map(|member| warnings(member, &ensemble)).chain(spread_warning(&members));
@@ -203,6 +205,15 @@ impl MemberStatus {
     /// Whether clients may be sent to this member.
     pub(crate) fn takes_clients(&self) -> bool {
         self.healthy && self.response().is_some_and(|(_, report)| !report.refuses_clients)
+    }
+
+    /// The member still serves, but it stops at the first write that does not fit.
+    pub(super) fn has_full_disk(&self) -> bool {
+        self.disk.is_some_and(DiskSpace::is_full)
+    }
+
+    fn is_dependable(&self) -> bool {
+        self.healthy && !self.has_full_disk()
     }
 
     fn is_over_budget(&self) -> bool {
@@ -380,6 +391,10 @@ fn memory_warning(member: &MemberStatus) -> Option<String> {
 }
 
 fn disk_warning(member: &MemberStatus) -> Option<String> {
+    if member.has_full_disk() && member.is_synced {
+        return Some(format!("server.{} has a full disk, and cannot serve once a write fails there", member.id));
+    }
+
     let free = member.disk?.free_percent();
     (free < FREE_PERCENT_MIN).then(|| format!("server.{} has only {free}% free disk space", member.id))
 }

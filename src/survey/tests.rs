@@ -240,7 +240,9 @@ fn java_members_are_found_through_a_session_and_one_that_hangs_is_down() {
     let lines: String = lines.collect();
     let read_config: ReadConfig = Arc::new(move |_| Ok((1, lines.clone())));
     let prober = Prober { tls: None, timeout: Duration::from_secs(2) };
-    let status = prober.survey(&[format!("127.0.0.1:{}", ports[0])], &read_config, Duration::from_secs(30)).unwrap();
+    let named = [format!("127.0.0.1:{}", ports[0]), format!("127.0.0.2:{}", ports[0])];
+    let status = prober.survey(&named, &read_config, Duration::from_secs(30)).unwrap();
+    assert_eq!(status.warnings, [format!("no member serves at {}", named[1])]);
     let rows = status.members.iter().map(|member| (member.state, member.version.as_deref(), member.clients));
     let expected = [("follower", Some("3.8.4"), Some(2)), ("leader", Some("3.8.4"), Some(2)), ("down", None, None)];
     assert_eq!(rows.collect::<Vec<_>>(), expected);
@@ -269,5 +271,19 @@ fn a_standalone_server_with_a_stalled_disk_is_degraded() {
 
         assert_eq!(status.health, health);
         assert_eq!(status.summary.contains("disk"), health == Health::Degraded, "{}", status.summary);
+    }
+}
+
+#[test]
+fn a_voter_with_a_full_disk_adds_no_redundancy() {
+    // Neither a large disk that is mostly used nor a small empty one is full.
+    for (free_mb, size_mb, is_full) in [(0, 40, true), (15, 1_000, true), (16, 1_000, false), (7, 8, false)] {
+        let disk = Some(DiskSpace { free_bytes: free_mb << 20, size_bytes: size_mb << 20 });
+        let third = report(Role::Follower, 5).map(|report| Report { disk, ..report });
+        let status = status([leader(5, &[2, 3]), report(Role::Follower, 5), third]);
+
+        assert_eq!(status.health == Health::Degraded, is_full, "{disk:?}");
+        assert_eq!(status.failures_tolerated == Some(0), is_full);
+        assert_eq!([2, 3].map(|id| status.can_stop(id).is_ok()), [!is_full, true]);
     }
 }

@@ -10,6 +10,7 @@ use super::{Failure, Target, invalid};
 use crate::commands::http::AdminUrl;
 use crate::os::local_socket::Process;
 use crate::survey::{Report, Seed, Status};
+use crate::wire::printable::escape;
 
 /// The fields of the admin command `member_report`.
 #[derive(Deserialize)]
@@ -28,7 +29,11 @@ impl Target {
     /// The admin port of the server with this client address, or else its local socket.
     pub(super) fn admin_url(&self, server: &str, report: &Report) -> Result<AdminUrl, String> {
         AdminUrl::of(server, report, self.prober.tls.is_some()).or_else(|why| {
-            let Some(local) = report.local else { return Err(why) };
+            let Some(local) = report.local else {
+                // A process that waits for disk space has only its probes.
+                let reason = report.reason.as_deref().map(escape);
+                return Err(reason.map_or(why, |reason| format!("{server} is not serving: {reason}")));
+            };
             if is_on_this_host(server)
                 && let Some(url) = self.local_url(report)
             {

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::log_check::{Category, Finding, Level};
 use crate::config::Config;
-use crate::disk::{Dirs, FolderLock, SPACE_TO_RESTART};
+use crate::disk::{Dirs, FolderLock};
 use crate::server::waiting_server;
 use crate::survey::{Cause, DiskSpace, Prober, RESPONSE_TIMEOUT};
 
@@ -15,18 +15,13 @@ fn warning(text: String, remedy: &str) -> Finding {
     Finding::new(Level::Warning, text).remedy(remedy).category(Category::Disk)
 }
 
-/// A small volume may never have much free space.
-fn is_full(disk: DiskSpace) -> bool {
-    disk.free_bytes < SPACE_TO_RESTART && disk.free_percent() < 10
-}
-
 /// The volumes that are full or nearly so, and the server that waits for them. A quota or a lack of inodes shows only
 /// in the latter.
 pub(super) fn lack_of_space(dirs: &Dirs) -> Vec<Finding> {
     let mut findings = Vec::new();
 
     for dir in dirs.distinct() {
-        let Some(disk) = dir.ancestors().find_map(DiskSpace::of).filter(|disk| is_full(*disk)) else { continue };
+        let Some(disk) = dir.ancestors().find_map(DiskSpace::of).filter(|disk| disk.is_full()) else { continue };
         let free = indicatif::HumanBytes(disk.free_bytes);
         findings.push(warning(format!("the disk of {} is full: {free} are free", dir.display()), FREE_SPACE));
     }
@@ -49,17 +44,4 @@ pub(super) fn stall(config: &Config, dirs: &Dirs) -> Option<Finding> {
 
     let remedy = "Read the kernel log, and look for other users of the disk of dataLogDir. A restart does not help";
     Some(warning(format!("the running server reports that {}", cause.text()), remedy))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn neither_a_large_disk_that_is_mostly_used_nor_a_small_empty_one_is_full() {
-        for (free_mb, size_mb, expected) in [(0, 40, true), (15, 1_000, true), (16, 1_000, false), (7, 8, false)] {
-            let disk = DiskSpace { free_bytes: free_mb << 20, size_bytes: size_mb << 20 };
-            assert_eq!(is_full(disk), expected, "{disk:?}");
-        }
-    }
 }

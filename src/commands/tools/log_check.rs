@@ -239,7 +239,7 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
     walk.report.bytes = scan.length();
     match header {
         HeaderFound::Short(0) if walk.last => {
-            walk.unfinished("the file is empty: a crash interrupted its creation");
+            walk.unfinished("the file is empty: a crash or a full disk interrupted its creation");
             return Ok(());
         }
         _ if walk.last && start_of(&walk.report.path).is_some() && scan.length() < LOG_LENGTH_MIN => {
@@ -254,7 +254,7 @@ fn read(walk: &mut Walk, previous: Option<Zxid>) -> Result<(), Failure> {
             return Ok(());
         }
         HeaderFound::Foreign(_) if walk.last && scan.is_blank()? => {
-            walk.unfinished("the file contains only zeros: a crash interrupted its creation");
+            walk.unfinished("the file contains only zeros: a crash or a full disk interrupted its creation");
             return Ok(());
         }
         HeaderFound::Foreign(magic) => {

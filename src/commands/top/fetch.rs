@@ -47,6 +47,11 @@ impl Source {
                 let url = url.map_err(|why| FetchError::Response { server, text: advice(why) })?;
                 Ok(Source::Admin(format!("http{}://{}{}", if url.is_https { "s" } else { "" }, url.server, url.path)))
             }
+            (Err(_), Some(seed)) if seed.report.local.is_none() && seed.report.reason.is_some() => {
+                let reason = printable::escape(seed.report.reason.as_deref().unwrap_or_default());
+                let error = io::Error::other(format!("it is not serving: {reason}"));
+                Err(FetchError::Connection { server: server.into(), error })
+            }
             (Err(_), _) if address != server => Ok(Source::ClientPort(server.into())),
             (sample, _) => sample.map(|_| Source::ClientPort(address.into())),
         }
