@@ -102,7 +102,7 @@ impl Arbiter {
             service.latest_ms = i64::MAX;
         }
 
-        let is_unrecorded = last.0 > service.zxid || self.standalone.is_some() && last.0 != service.zxid;
+        let is_unrecorded = last.0 > service.zxid || (self.standalone.is_some() && last.0 != service.zxid);
         if found.is_some() && is_unrecorded {
             match facts.data.last_time_ms() {
                 Some(time_ms) => *service = Service::at(time_ms.max(service.latest_ms), last),

@@ -254,7 +254,7 @@ impl Disputes {
         let has_waited = now_ms - *dispute.looking_since_ms.get_or_insert(now_ms) >= sync_ms;
         let attitude = Attitude {
             is_candidate: matches!(dispute.verdict, Verdict::Confirmed | Verdict::Tied)
-                || may_be_right && has_waited
+                || (may_be_right && has_waited)
                 || mutant::is(Mutant::DisputedTreeLeads),
             shuns_leader: !dispute.yields() && now_ms < dispute.shuns_until_ms && !dispute.leader_agrees,
         };
@@ -303,7 +303,7 @@ impl Dispute {
         match mismatch {
             // Sessions expire by the leader's table anyway, so they are not worth an outage.
             Some(mismatch) if mismatch.is_of_sessions => self.verdict != Verdict::Confirmed,
-            Some(_) => self.yields() || !has_extension && leader != self.leader,
+            Some(_) => self.yields() || (!has_extension && leader != self.leader),
             None => !has_extension,
         }
     }

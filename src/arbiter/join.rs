@@ -177,10 +177,14 @@ impl Arbiter {
         // Two copies of a standalone run have one identity, so no lineage proves that the leader has its writes.
         let run = self.standalone.or(self.chosen_run);
         let lacks_writes = run.is_some_and(|run| run.has_writes)
-            || !is_prefix && leader.is_some_and(|it| own.relation_of(it, own.last_write) != Relation::Contains);
+            || (!is_prefix && leader.is_some_and(|it| own.relation_of(it, own.last_write) != Relation::Contains));
         let clashes = |leader: &Summary| {
-            !is_prefix && (leader.lineage.may_have_reused(end) || own.lineage.may_have_reused(end))
-                || relation == Relation::Behind && leader.serves && offer.is_direct
+            let is_end_ambiguous =
+                !is_prefix && (leader.lineage.may_have_reused(end) || own.lineage.may_have_reused(end));
+            let serves_with_less = relation == Relation::Behind && leader.serves && offer.is_direct;
+
+            is_end_ambiguous
+                || serves_with_less
                 || matches!(own.lineage.relation_to(&leader.lineage.up_to(end)), Relation::Forked(_))
         };
 
@@ -210,7 +214,7 @@ impl Arbiter {
         let standing = self.standing();
         let epoch = if self.gives_way() { 0 } else { self.epoch_for(standing, facts.last) };
         let may_count = standing == Standing::Intact
-            || standing == Standing::New && self.sync.is_founding
+            || (standing == Standing::New && self.sync.is_founding)
             || offer.was_unanimous
             || offer.is_for_observer
             || mutant::is(Mutant::EmptyVoterCounts);
@@ -225,7 +229,7 @@ impl Arbiter {
 
         let abstention = match standing {
             Standing::Damaged => Some(-1),
-            _ if self.sync.replacement.is_some() || !may_count && !is_understood => Some(epoch.min(0) as i32),
+            _ if self.sync.replacement.is_some() || (!may_count && !is_understood) => Some(epoch.min(0) as i32),
             _ => None,
         };
 
@@ -372,6 +376,6 @@ impl Arbiter {
         self.settings.is_enabled
             && (facts.is_partial
                 || self.state.is_salvaged
-                || !has_extension && self.lineage(facts.data).may_have_reused(last))
+                || (!has_extension && self.lineage(facts.data).may_have_reused(last)))
     }
 }

@@ -236,8 +236,9 @@ impl Arbiter {
     /// compares it with the files again.
     fn save(&mut self) {
         let mut state = self.state.clone();
+        let has_open_finding = self.finding.is_some() && state.phase == Phase::Settled;
         if let Some(saved) = &self.saved
-            && (self.finding.is_some() && state.phase == Phase::Settled || state.lineage.only_extends(&saved.lineage))
+            && (has_open_finding || state.lineage.only_extends(&saved.lineage))
         {
             state.lineage = saved.lineage.clone();
         }

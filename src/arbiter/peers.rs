@@ -330,7 +330,7 @@ impl Arbiter {
         };
         let is_latest = own.service.earliest_ms <= witness.served_ms && witness.has_served_in_quorum();
 
-        witness.is_present || is_latest && !self.present_peers().any(contradicts)
+        witness.is_present || (is_latest && !self.present_peers().any(contradicts))
     }
 
     /// A pending choice is void if any member has served since the command. Otherwise it follows every generation that
@@ -340,7 +340,8 @@ impl Arbiter {
             return;
         }
         let own = self.state.lineage.generation();
-        let objects = |it: &&Peer| it.summary.serves || own > 0 && it.summary.recency.is_some_and(|it| it.voids == own);
+        let voids_choice = |peer: &Peer| own > 0 && peer.summary.recency.is_some_and(|it| it.voids == own);
+        let objects = |peer: &&Peer| peer.summary.serves || voids_choice(peer);
         let objector = self.present_peers().find(objects).map(|peer| (peer.id, peer.generation()));
         if let Some((objector, generation)) = objector {
             return self.end_choice(facts, objector, generation);

@@ -147,7 +147,7 @@ pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
     let complete_rank = complete.map(|peer| peer.summary.rank).max();
     let replaces_sessions = |peer: &Peer| lacks_only_sessions(own, peer) && Some(peer.summary.rank) >= complete_rank;
 
-    let winners = candidates().filter(|it| is_unresolved(it) && contains_our_writes(it) || replaces_sessions(it));
+    let winners = candidates().filter(|it| (is_unresolved(it) && contains_our_writes(it)) || replaces_sessions(it));
     let winner = winners.max_by_key(|peer| (peer.summary.rank, peer.id));
     winner.map_or(Stance::Ordinary, |peer| Stance::GivesWay(Winner::Member(peer.id)))
 }
@@ -159,7 +159,7 @@ pub(super) fn assert_invariants(own: &Own, stance: Stance, peers: &BTreeMap<Serv
         Stance::GivesWay(Winner::Member(id)) => {
             let has = |end| own.relation_of(&peers[&id].summary, end) == Relation::Contains;
             let keeps_writes =
-                has(own.last_write) || !own.has_standalone_writes && has(own.last_write.min(own.committed));
+                has(own.last_write) || (!own.has_standalone_writes && has(own.last_write.min(own.committed)));
             assert!(keeps_writes, "R1: giving way to server.{id} loses a write");
         }
         Stance::GivesWay(Winner::Generation(generation)) | Stance::Backs(generation) => {
@@ -218,14 +218,14 @@ fn is_bound_by(own: &Own, peer: &Peer) -> bool {
 /// Rule 3: after a plain `recover`, a longer history wins unless it is known to fork from the chosen one.
 fn continues_choice(own: &Own, chosen: &Summary, peers: &[&Peer]) -> bool {
     let generation = chosen.lineage.generation();
-    let wins = own.rank > chosen.rank || own.rank == chosen.rank && own.has_standalone_writes;
+    let wins = own.rank > chosen.rank || (own.rank == chosen.rank && own.has_standalone_writes);
     let is_longer = wins && own.lineage.end() > chosen.lineage.end();
 
     // No quorum has agreed on a standalone server's zxids, so they say nothing about a common history.
     let end = chosen.lineage.end();
     let has_unique_zxids = end.epoch() > 0 && !chosen.lineage.may_have_reused(end) && !own.has_standalone_writes;
     let continues =
-        own.lineage.relation_to(&chosen.lineage) == Relation::Contains || has_unique_zxids && !own.forks_from(chosen);
+        own.lineage.relation_to(&chosen.lineage) == Relation::Contains || (has_unique_zxids && !own.forks_from(chosen));
 
     let backers = || peers.iter().filter(|it| it.is_present && it.backs_choice() && it.generation() == generation);
     let is_best = backers().all(|other| (other.summary.rank, other.id) < (own.rank, own.id));
@@ -277,10 +277,11 @@ fn has_writes_at_risk(own: &Own, peer: &Peer) -> bool {
 fn lacks_only_sessions(own: &Own, peer: &Peer) -> bool {
     let theirs = &peer.summary;
     let is_better = || (theirs.rank, peer.id) > (own.rank, own.id) && !has_other_writes(own, peer);
+    let prevails = || theirs.serves || is_better();
 
     let is_refused = match own.relation_of(theirs, own.committed) {
-        Relation::Forked(_) => theirs.serves || is_better(),
-        Relation::Behind => peer.has_lasting_quorum || own.is_outranked_by(theirs) && (theirs.serves || is_better()),
+        Relation::Forked(_) => prevails(),
+        Relation::Behind => peer.has_lasting_quorum || (own.is_outranked_by(theirs) && prevails()),
         Relation::Contains | Relation::Unknown => peer.has_lasting_quorum && theirs.rank.0 < own.rank.0,
     };
     let kept = if theirs.serves || own.is_outranked_by(theirs) { own.committed } else { own.last_write };

@@ -152,7 +152,7 @@ impl Arbiter {
     /// A server has sent a notification. From now on, it may acknowledge transactions without this member's knowledge.
     pub fn server_seen(&mut self, facts: &Facts<'_>, from: ServerId, is_voter: bool, vote: Vote) {
         self.seen.extend(is_voter.then_some(from));
-        if facts.serving.is_some() || vote.leader == from && vote.epoch > 0 {
+        if facts.serving.is_some() || (vote.leader == from && vote.epoch > 0) {
             self.newcomers.remove(&from);
         }
 

@@ -53,7 +53,8 @@ impl Arbiter {
         let known = self.commitment.zxid();
         let was_refused =
             self.commitment.known().is_lost_elsewhere || self.stock.candidates.contains_key(&self.sync.leader);
-        if zxid >= known && (self.sync.is_verified || !was_refused) || !self.protects_committed() {
+        let keeps_commits = zxid >= known && (self.sync.is_verified || !was_refused);
+        if keeps_commits || !self.protects_committed() {
             return Ok(());
         }
 

@@ -32,7 +32,7 @@ pub fn silence_max_ms(tick_ms: i64, sync_ms: i64) -> i64 {
 
 impl Contest {
     pub fn verdict(self, silence_max_ms: i64) -> Verdict {
-        if self.holder_silence_ms >= silence_max_ms || self.is_claimant_listed && !self.is_holder_listed {
+        if self.holder_silence_ms >= silence_max_ms || (self.is_claimant_listed && !self.is_holder_listed) {
             Verdict::Admit
         } else if self.waited_ms - self.holder_silence_ms >= silence_max_ms {
             Verdict::Refuse

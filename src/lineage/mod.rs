@@ -96,8 +96,8 @@ impl Entry {
     fn contradicts(&self, other: &Entry) -> bool {
         self.skips(other)
             || other.skips(self)
-            || self.start == other.start && same(self.id, other.id) == Some(false)
-            || self.last == other.last && same(self.last_id, other.last_id) == Some(false)
+            || (self.start == other.start && same(self.id, other.id) == Some(false))
+            || (self.last == other.last && same(self.last_id, other.last_id) == Some(false))
     }
 
     fn end_at(&mut self, last: Zxid) {

@@ -142,7 +142,7 @@ const HEADER: usize = 12;
 
 /// Whether a request is submitted to the member core. Other requests are served from the local tree.
 fn is_submitted(class: Option<Class>, op: OpCode, ensemble: bool) -> bool {
-    matches!(class, Some(Class::Write | Class::Session)) || ensemble && op == OpCode::SYNC
+    matches!(class, Some(Class::Write | Class::Session)) || (ensemble && op == OpCode::SYNC)
 }
 
 /// The operation of a request, once its header has been received.

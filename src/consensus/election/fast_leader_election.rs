@@ -546,7 +546,7 @@ impl Election {
         let mine = Ballot::looking(search.proposal);
         let leader = search.proposal.leader;
         let agrees = |id| id == me || search.ballots.agrees(id, &mine);
-        let is_decided = |id| agrees(id) || id != leader && search.unreachable.contains(&id);
+        let is_decided = |id| agrees(id) || (id != leader && search.unreachable.contains(&id));
         // LOOKING Java voters answer a non-voter with their previous leader, which may be dead. So a non-voter never
         // decides for its own previous leader from LOOKING votes. If it is elected again, the voters report FOLLOWING.
         let is_lost = leader == self.current.leader && !self.membership.is_voter(me);

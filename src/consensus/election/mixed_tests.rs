@@ -102,7 +102,8 @@ impl JavaElection {
 
     fn receive(&mut self, from: i64, notification: &Notification, now_ms: i64, out: &mut Vec<Output>) {
         let (looks, vote) = (notification.state == PeerState::Looking, notification.vote);
-        if !self.membership.is_voter(from) || looks && (self.state != PeerState::Looking || vote.round < self.round) {
+        let is_behind = looks && (self.state != PeerState::Looking || vote.round < self.round);
+        if !self.membership.is_voter(from) || is_behind {
             out.push(self.answer(from));
         }
         if self.state != PeerState::Looking || !self.membership.is_voter(from) {
@@ -113,7 +114,7 @@ impl JavaElection {
             return;
         }
         (self.is_final, self.due_ms) = (false, now_ms + self.pause_ms);
-        if !self.membership.is_voter(vote.leader) || looks && vote.round < self.round {
+        if !self.membership.is_voter(vote.leader) || (looks && vote.round < self.round) {
             return;
         }
         if looks {
@@ -225,10 +226,10 @@ fn ensemble(random: &mut StdRng, with_java: bool) -> Option<BTreeMap<i64, Server
     }
     let may_agree = |voters_now: bool| {
         let stands = |(id, server): &(&i64, &Server)| {
-            server.saw_proposal && (both.votes_now(**id) || !voters_now && matches!(server.voter, Voter::Ours(_)))
+            server.saw_proposal && (both.votes_now(**id) || (!voters_now && matches!(server.voter, Voter::Ours(_))))
         };
         let best = up.iter().filter(stands).map(|(_, server)| server.log).max();
-        let follows = |id: i64, server: &Server| server.saw_proposal || voters_now && both.votes_now(id);
+        let follows = |id: i64, server: &Server| server.saw_proposal || (voters_now && both.votes_now(id));
         both.is_quorum(|id| up.get(&id).is_some_and(|server| follows(id, server) && Some(server.log) <= best))
     };
     (may_agree(false) || may_agree(true)).then_some(up)

@@ -251,7 +251,7 @@ impl<D: Disk> Membership<D> {
             Ok(()) => Ok(true),
             Err(error)
                 if matches!(error.kind(), NotFound | PermissionDenied | ReadOnlyFilesystem | ResourceBusy)
-                    || is_full(&error) && only_here() =>
+                    || (is_full(&error) && only_here()) =>
             {
                 let path = path.display();
                 tracing::warn!(

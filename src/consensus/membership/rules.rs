@@ -56,7 +56,7 @@ impl<D> Membership<D> {
     /// Whether this server is a voter in the active or the proposed configuration.
     pub(crate) fn votes(&self) -> bool {
         let votes = |ensemble: &Ensemble| ensemble.voters().any(|voter| voter.id == self.me);
-        votes(&self.active) || self.is_pending() && votes(&self.last_seen)
+        votes(&self.active) || (self.is_pending() && votes(&self.last_seen))
     }
 
     /// The configurations with which a new leader begins.
@@ -120,7 +120,8 @@ impl<D> Membership<D> {
     pub(crate) fn after_loss(&self, last: i64, in_tree: Option<&[u8]>) -> Option<Ensemble> {
         let (proposed, in_tree) = (self.last_seen.version, in_tree.and_then(|text| parse(text).ok()));
         let is_in_tree = in_tree.as_ref().is_some_and(|in_tree| in_tree.version >= proposed);
-        let is_lost = self.is_pending() && (proposed > last || self.proposes_transaction() && !is_in_tree);
+        let was_replaced = self.proposes_transaction() && !is_in_tree;
+        let is_lost = self.is_pending() && (proposed > last || was_replaced);
         is_lost.then(|| {
             in_tree.filter(|in_tree| in_tree.version > self.active.version).unwrap_or_else(|| self.active.clone())
         })

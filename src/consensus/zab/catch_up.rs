@@ -145,7 +145,7 @@ impl CatchUp {
     /// A learner without data is never synchronized from the log files: a server's first snapshot may contain data that
     /// is in no log.
     fn needs_snapshot(&self, lacks: &Lacks) -> bool {
-        matches!(lacks, Lacks::Everything) || matches!(lacks, Lacks::Files(_)) && self.reached <= Zxid::ZERO
+        matches!(lacks, Lacks::Everything) || (matches!(lacks, Lacks::Files(_)) && self.reached <= Zxid::ZERO)
     }
 
     /// The packet that opens the sync, or `None` if one was already sent.

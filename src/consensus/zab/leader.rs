@@ -162,8 +162,11 @@ impl Link {
 
     /// Whether the learner receives the broadcast: PROPOSAL and COMMIT, or INFORM for an observer.
     fn gets_proposals(&self) -> bool {
-        let late = mutant::is(Mutant::ForwardingLate);
-        matches!(self.step, Step::Ready | Step::Serving) || matches!(self.step, Step::Synchronizing(_)) && !late
+        match self.step {
+            Step::Ready | Step::Serving => true,
+            Step::Synchronizing(_) => !mutant::is(Mutant::ForwardingLate),
+            _ => false,
+        }
     }
 }
 
@@ -591,7 +594,7 @@ impl Leader {
         let next = self.next.as_ref().is_none_or(|(_, next)| next.voters.decide(alone, is_synced));
         let quorum =
             self.active.voters.decide(alone, is_synced) && next && self.safeguards.earlier_voters_agree(is_synced);
-        if self.phase != Phase::Synchronization || !quorum && !mutant::is(Mutant::ServesBeforeQuorum) {
+        if self.phase != Phase::Synchronization || (!quorum && !mutant::is(Mutant::ServesBeforeQuorum)) {
             return;
         }
         self.phase = Phase::Broadcast;

@@ -274,7 +274,7 @@ impl Leases {
         let mut claims = Vec::new();
         self.uncovered.retain(|session| {
             let Some(lease) = self.leases.get_mut(session) else { return false };
-            if lease.state == State::Unclaimed || lease.state == State::Silent && !lease.is_silent(now) {
+            if lease.state == State::Unclaimed || (lease.state == State::Silent && !lease.is_silent(now)) {
                 lease.state = State::Claimed(now.ms());
                 claims.push(*session);
             }

@@ -92,7 +92,7 @@ impl Pending {
 
     fn is_due(&self, committed: Zxid, confirmed_round: i64) -> bool {
         let is_unconfirmed = matches!(self.work, Work::Sync(_, round) if round > confirmed_round);
-        self.zxid < committed || self.zxid == committed && !is_unconfirmed
+        self.zxid < committed || (self.zxid == committed && !is_unconfirmed)
     }
 
     fn is_barrier(&self) -> bool {

@@ -179,7 +179,7 @@ impl Failover {
         let counts = from_ms.is_some_and(|from_ms| now.read_until_ms >= *from_ms);
         let wants_election = reports.recent(now.ms()).any(|(id, report)| id == voter && report.wants_election);
 
-        voter == self.me || counts && wants_election || mutant::is(Mutant::LeavesWithoutPreVote)
+        voter == self.me || (counts && wants_election) || mutant::is(Mutant::LeavesWithoutPreVote)
     }
 
     /// The next time at which [`Failover::tick`] may decide otherwise.

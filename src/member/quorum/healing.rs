@@ -154,7 +154,7 @@ impl Quorum {
         cx: &mut Context<impl SharedTree>,
     ) {
         let applies = cx.settings.self_healing && cx.status.is_in_epoch();
-        if !applies || !is_last && !self.arbiter.may_save_committed(cx.now.ms()) {
+        if !applies || (!is_last && !self.arbiter.may_save_committed(cx.now.ms())) {
             return;
         }
 
@@ -285,7 +285,7 @@ impl Quorum {
         let candidate = self.election.vote().leader;
         self.arbitrate(extent, cx, |arbiter, facts| {
             let was_shunned = arbiter.shuns(candidate);
-            arbiter.review(facts) || !was_shunned && arbiter.shuns(candidate)
+            arbiter.review(facts) || (!was_shunned && arbiter.shuns(candidate))
         })
     }
 }
@@ -327,7 +327,7 @@ impl Leading {
             None => packet.kind == kind::ACKEPOCH && arbiter.stock_voter_connected(packet.zxid),
             Some(peer) => {
                 arbiter.hear(facts, member, peer.clone());
-                arbiter.review(facts) || may_lead && arbiter.is_better_leader(facts, member, peer)
+                arbiter.review(facts) || (may_lead && arbiter.is_better_leader(facts, member, peer))
             }
         });
         if steps_down {

@@ -80,7 +80,7 @@ impl DiskLag {
         let (log_ms, has_logged) = self.log.take(now_ms);
         let (commit_ms, _) = self.commit.take(now_ms);
         self.commit_wait_ms = commit_ms.max(self.commit_wait_ms - times.heartbeat_ms / 2);
-        self.is_slow = log_ms > times.unit_ms / 20 || self.is_slow && !has_logged;
+        self.is_slow = log_ms > times.unit_ms / 20 || (self.is_slow && !has_logged);
         self.write_ms = if has_logged { log_ms } else { log_ms.max(self.write_ms - self.write_ms / 100 - 1) };
 
         let is_slower = |leaders_ms: i64| log_ms > TRAILING_FACTOR * self.commit_wait_ms.max(leaders_ms);
@@ -93,7 +93,7 @@ impl DiskLag {
         };
         self.trailed_ms = self.trailed_ms.clamp(0, times.sick_after_ms());
         let has_lasted = self.trailed_ms == times.sick_after_ms();
-        self.is_sick = has_lasted || self.is_sick && self.trailed_ms > 0;
+        self.is_sick = has_lasted || (self.is_sick && self.trailed_ms > 0);
 
         self.is_slow && !mutant::is(Mutant::ClientsWaitForSlowDisk)
     }

@@ -82,7 +82,7 @@ impl Digests {
 
     /// Whether nothing shows that the tree differs from the leader's.
     pub fn agree(&self) -> bool {
-        self.exact.is_none() && self.tolerant.since().is_none() || self.repair == Repair::Futile
+        (self.exact.is_none() && self.tolerant.since().is_none()) || self.repair == Repair::Futile
     }
 
     /// Whether a digest of a leader without the extension has been compared.

@@ -242,7 +242,7 @@ impl Dial {
         // After an interrupted SNAP sync, the tree may reflect transactions that the observer master has not received.
         // A DIFF from it could leave the tree inconsistent, so request a snapshot.
         let is_observer_master = matches!(self.target, Target::ObserverMasters { .. });
-        if quorum.dialler.wants_snapshot || is_observer_master && is_partial {
+        if quorum.dialler.wants_snapshot || (is_observer_master && is_partial) {
             learner.want_copy();
         }
 

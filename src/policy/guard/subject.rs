@@ -4,7 +4,7 @@ const KEYWORDS: [&str; 9] = ["CN", "C", "L", "ST", "O", "OU", "STREET", "DC", "U
 
 /// Whether a client's subject can have this before an equals sign.
 pub(super) fn is_attribute_type(text: &str) -> bool {
-    KEYWORDS.contains(&text) || text.contains('.') && text.split('.').all(|part| part.parse::<u64>().is_ok())
+    KEYWORDS.contains(&text) || (text.contains('.') && text.split('.').all(|part| part.parse::<u64>().is_ok()))
 }
 
 /// The characters that count in a comparison. keytool and openssl print blanks around the separators, and a list in

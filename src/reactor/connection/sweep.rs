@@ -24,9 +24,8 @@ pub(in crate::reactor) fn is_long_wait(waited_ms: i64, timeout_ms: i64) -> bool 
 impl Connection {
     /// Whether the server's own limits keep it from taking the next request.
     fn is_held_up(&self, is_paused: bool) -> bool {
-        self.usage.is_waiting()
-            || self.usage.has_grant()
-            || !is_paused && (self.backpressure.is_held_back() || self.backpressure.is_throttled())
+        let has_backpressure = self.backpressure.is_held_back() || self.backpressure.is_throttled();
+        self.usage.is_waiting() || self.usage.has_grant() || (!is_paused && has_backpressure)
     }
 
     fn waits_for_server(&self) -> bool {
@@ -126,9 +125,10 @@ impl Reactor {
 
             let waits_for_lease = is_withheld && !connection.has_missed_ping(now_ms);
             let waited_ms = connection.activity.check_waiting(waits && !connection.is_disconnected, now_ms);
+            let waits_in_delay = waited_ms.is_some() && connection.is_delayed;
             if waited_ms.is_some() && connection.is_held_up(is_paused) {
                 connection.excuse_silence(connection.listens_for_pings(&self.limits), now_ms);
-            } else if !is_paused && (waited_ms.is_some() && connection.is_delayed || waits_for_lease) {
+            } else if !is_paused && (waits_in_delay || waits_for_lease) {
                 connection.excuse_silence(true, now_ms);
             }
 

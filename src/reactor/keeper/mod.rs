@@ -62,12 +62,12 @@ pub(super) enum Dialect {
 impl Dialect {
     /// Whether this is one of Keeper's opcodes that the connection was not offered.
     pub(super) fn lacks(self, op: OpCode) -> bool {
-        keeper::is_read(op) && self < Dialect::KeeperReads || keeper::is_write(op) && self < Dialect::KeeperWrites
+        (keeper::is_read(op) && self < Dialect::KeeperReads) || (keeper::is_write(op) && self < Dialect::KeeperWrites)
     }
 
     /// Whether `read::keeper` executes this read.
     pub(super) fn is_keeper_read(self, op: OpCode) -> bool {
-        keeper::is_read(op) || op == OpCode::MULTI_READ && self != Dialect::Stock
+        keeper::is_read(op) || (op == OpCode::MULTI_READ && self != Dialect::Stock)
     }
 
     /// The opcode with which a write is submitted to the member core.

@@ -44,7 +44,7 @@ impl Connection {
         let is_limited = is_paced
             || self.backpressure.waits_for_carried_reads()
             || self.usage.needs(Resource::Output)
-            || self.usage.needs(Resource::Writes) && is_long_wait(latency_ms, self.timeout_ms().into());
+            || (self.usage.needs(Resource::Writes) && is_long_wait(latency_ms, self.timeout_ms().into()));
 
         self.backlog.is_limited = is_limited && matches!(self.state, State::Open { .. }) && !self.is_disconnected;
     }

@@ -80,7 +80,8 @@ impl Reactor {
     pub(in crate::reactor) fn charge(&mut self, number: Number, work_before: usize, now_ms: i64, turn: &mut Turn) {
         let work = self.work.charge_since(work_before);
         let Some(connection) = self.connections.get_mut(number) else { return };
-        if work >= HEAVY_WORK || work > 0 && (connection.backpressure.is_held_back() || connection.usage.is_waiting()) {
+        let hits_limit = work > 0 && (connection.backpressure.is_held_back() || connection.usage.is_waiting());
+        if work >= HEAVY_WORK || hits_limit {
             connection.activity.mark_heavy(now_ms + HEAVY_MS);
         }
         // Reserved pool space is valid only for the request that waited for it.

@@ -231,9 +231,9 @@ impl Limits {
         let holds = |resource| self.counted(connection, resource) > 0;
         let holds_replies = holds(Resource::Output) || connection.usage.shared_reply.is_some();
 
-        if holds_replies && is_short(Resource::Output)
+        if (holds_replies && is_short(Resource::Output))
             || connection.huge_reply.blocks_others()
-            || connection.usage.read_ahead > 0 && self.is_read_ahead_full()
+            || (connection.usage.read_ahead > 0 && self.is_read_ahead_full())
         {
             return Some(CloseReason::UnreadReplies);
         }
@@ -332,8 +332,8 @@ impl Limits {
         // A slow reader's socket may accept nothing for seconds, so the limit does not fall with their number.
         let stalled_max = of_all.max(self.pool(Resource::Input).max);
         unread > self.scaled(EVENTS_MAX)
-            || self.events.bytes.get() > most && unread > of_all / self.events.clients().max(1)
-            || stalled > 0 && self.stalled_events.is_over_share(stalled, stalled_max)
+            || (self.events.bytes.get() > most && unread > of_all / self.events.clients().max(1))
+            || (stalled > 0 && self.stalled_events.is_over_share(stalled, stalled_max))
     }
 
     /// Whether a connection may now use more of a resource than [`Pool::allowance`], which it may always use.

@@ -150,7 +150,7 @@ impl Pool {
     /// Whether [`Pool::next`] has work to do.
     #[inline]
     pub(super) fn has_next(&self) -> bool {
-        self.has_waiting() && self.has_space(self.max) || self.shared.has_granted.contains(self.reactor)
+        (self.has_waiting() && self.has_space(self.max)) || self.shared.has_granted.contains(self.reactor)
     }
 
     pub(super) fn enqueue(&self, number: Number, amount: usize) {

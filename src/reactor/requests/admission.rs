@@ -58,14 +58,14 @@ impl Reactor {
         }
 
         let is_current = self.connections.get(number).is_some_and(|connection| !connection.queue.has_writes());
-        budget.lacks_disk() && body.len() > SMALL_WRITE_BYTES || !adds_nothing(tree, op, body, is_current)
+        (budget.lacks_disk() && body.len() > SMALL_WRITE_BYTES) || !adds_nothing(tree, op, body, is_current)
     }
 
     /// A delete that may succeed is never refused, because a lock that is not released outlasts the overload.
     fn exceeded_rate(&self, tree: &Tree, number: Number, op: OpCode, body: &[u8], now_ms: i64) -> Option<Limit> {
         let prefixes = &self.settings.prefix_rates;
         let rate = self.settings.rates.as_ref().and_then(|_| self.connections.get(number)?.principal.rate());
-        if rate.is_none() && prefixes.is_empty() || self.pacer.is_enabled {
+        if (rate.is_none() && prefixes.is_empty()) || self.pacer.is_enabled {
             return None;
         }
 

@@ -116,12 +116,12 @@ fn is_within_limits(connection: &Connection, limits: &Limits, outstanding_max: i
         connection.queue.has_ready_read()
             || connection.queue.len() >= LANE_MAX
             || connection.queue.read_bytes() >= limits.queue_bytes_max()
-            || connection.backpressure.carries_too_much && connection.would_carry_too_much(limits.carried_max())
+            || (connection.backpressure.carries_too_much && connection.would_carry_too_much(limits.carried_max()))
             || pauses_reading(outstanding_max, 0, load, connection.queue.outstanding())
     };
     let must_wait = limits.is_backed_up(connection)
         || connection.send_slot.blocks_requests()
-        || !connection.queue.is_empty() && waits_for_queue();
+        || (!connection.queue.is_empty() && waits_for_queue());
     connection.is_disconnected || !must_wait
 }
 
@@ -184,9 +184,12 @@ impl Reactor {
             return true;
         }
         let most = self.limits.read_ahead_max().max(self.settings.frame_max + OUTPUT_SOFT_MAX);
-        self.limits.is_backed_up(connection)
-            && (kept < connection.usage.frame_reserved().max(TIGHT_INPUT)
-                || kept < most && !self.limits.is_read_ahead_full())
+        if !self.limits.is_backed_up(connection) {
+            return false;
+        }
+
+        let reserved = connection.usage.frame_reserved().max(TIGHT_INPUT);
+        kept < reserved || (kept < most && !self.limits.is_read_ahead_full())
     }
 
     /// The most bytes to read from a connection's socket. Input that an iteration does not process stays in memory.

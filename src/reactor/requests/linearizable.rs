@@ -26,7 +26,7 @@ fn is_within(path: &[u8], root: &[u8]) -> bool {
 fn is_child(path: &[u8], parent: &[u8]) -> bool {
     path.iter()
         .rposition(|byte| *byte == b'/')
-        .is_some_and(|slash| &path[..slash] == parent || slash == 0 && parent == b"/")
+        .is_some_and(|slash| &path[..slash] == parent || (slash == 0 && parent == b"/"))
 }
 
 impl Linearizable {

@@ -71,7 +71,7 @@ impl Reactor {
     /// Answers the oldest ping of a connection, if it has one. The sweep runs more often than any library pings.
     pub(in crate::reactor) fn answer_waiting_ping(&mut self, number: Number, now_ms: i64) {
         let Some(connection) = self.connections.get_mut(number) else { return };
-        if self.mode.is_behind() || self.settings.ensemble && connection.is_starved(now_ms) {
+        if self.mode.is_behind() || (self.settings.ensemble && connection.is_starved(now_ms)) {
             return;
         }
 

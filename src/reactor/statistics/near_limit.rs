@@ -44,7 +44,7 @@ impl Packet {
     /// setWatches has its own limit. ClickHouse accepts larger replies, and may send larger reads.
     fn has_other_limit(self, dialect: Dialect) -> bool {
         let is_read = matches!(self.direction, Direction::Reply) || self.op == Some(OpCode::MULTI_READ);
-        self.op.is_some_and(is_set_watches) || is_read && dialect != Dialect::Stock
+        self.op.is_some_and(is_set_watches) || (is_read && dialect != Dialect::Stock)
     }
 }
 

@@ -196,7 +196,7 @@ impl<F: Fn(&IndexedAcl) -> bool> Replay<'_, F> {
         // A client may spread its watches over several requests. If a watch of an earlier request matches, the event
         // has been sent already.
         let was_sent = || self.batch.watches.is_subscribed(self.batch.number, path, kind == event::CHILDREN_CHANGED);
-        let is_watched = fires != [None; 2] || is_persistent && !was_sent();
+        let is_watched = fires != [None; 2] || (is_persistent && !was_sent());
         // Any client can claim an old zxid, so it needs READ permission in the current ACL as well as in the old one.
         let current = || self.tree.get(path).and_then(|node| self.tree.indexed_acl(node.acl()));
         let is_sent = is_watched && acl.is_none_or(&self.may_read) && current().is_none_or(&self.may_read);

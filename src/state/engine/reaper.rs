@@ -45,7 +45,7 @@ fn is_due(tree: &Tree, rules: &ReaperRules, id: NodeId, now_ms: i64) -> bool {
     let since_ms = now_ms - node.stat.mtime;
     node.children().is_empty()
         && match tree.rules().owner(node.stat.ephemeral_owner) {
-            Owner::Container => node.stat.cversion > 0 || rules.never_used_ms != 0 && since_ms > rules.never_used_ms,
+            Owner::Container => node.stat.cversion > 0 || (rules.never_used_ms != 0 && since_ms > rules.never_used_ms),
             Owner::Ttl(ttl_ms) => since_ms > ttl_ms,
             _ => false,
         }

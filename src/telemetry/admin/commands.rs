@@ -157,7 +157,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
 /// Looks up a command by its name, an alias or its four-letter word.
 pub fn named(name: &str) -> Option<&'static Command> {
     let is_it = |command: &&Command| {
-        command.name == name || !name.is_empty() && command.word == name || command.aliases.contains(&name)
+        command.name == name || (!name.is_empty() && command.word == name) || command.aliases.contains(&name)
     };
     all().find(is_it)
 }

@@ -150,7 +150,7 @@ impl Distribution {
     /// Starts a new window. With [`Spread::Recent`], the oldest window no longer contributes to quantiles.
     pub fn turn(&mut self) {
         self.flush_runs();
-        if self.spread != Spread::Recent || self.newest.cells.is_empty() && self.older.is_empty() {
+        if self.spread != Spread::Recent || (self.newest.cells.is_empty() && self.older.is_empty()) {
             return;
         }
         self.older.push_back(std::mem::take(&mut self.newest));

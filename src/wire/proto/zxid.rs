@@ -34,7 +34,8 @@ impl Zxid {
     /// Returns true if this zxid may directly follow `last` in a log: it is the next zxid, or the first of a later
     /// epoch. Only a standalone server lets the counter overflow into the epoch; a leader steps down before that.
     pub fn follows(self, last: Zxid) -> bool {
-        self == last.next() || self.epoch() != last.epoch() && self > last && self.counter() == 1
+        let begins_later_epoch = self.epoch() != last.epoch() && self > last && self.counter() == 1;
+        self == last.next() || begins_later_epoch
     }
 }
 

@@ -81,7 +81,7 @@ impl History {
     /// Whether a log that ends at `peer` directly precedes the retained transactions. Matching `before_recent` is not
     /// enough for an empty log: this server's data may begin with a snapshot at zxid 0.
     fn adjoins_retained(&self, peer: Zxid) -> bool {
-        let adjoins = |first: Zxid| peer.next() == first || peer == self.before_recent && peer > Zxid::ZERO;
+        let adjoins = |first: Zxid| peer.next() == first || (peer == self.before_recent && peer > Zxid::ZERO);
         self.recent.front().map_or(peer == self.newest, |(first, _)| adjoins(*first))
     }
 

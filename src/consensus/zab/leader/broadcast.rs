@@ -131,7 +131,7 @@ impl Leader {
             let has = |id: ServerId| self.logged.get(&id).is_some_and(|logged| logged >= zxid);
             let pending = self.next.as_ref().filter(|(since, _)| zxid >= since);
             let old = self.active.voters.decide(alone, has)
-                || pending.is_some() && mutant::is(Mutant::ReconfiguredByTheNewAlone);
+                || (pending.is_some() && mutant::is(Mutant::ReconfiguredByTheNewAlone));
             if !old || !pending.is_none_or(|(_, next)| next.voters.decide(alone, has)) {
                 break;
             }

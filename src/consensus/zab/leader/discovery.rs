@@ -203,7 +203,7 @@ impl Leader {
             }
             self.note_standing(id, current);
             // A server that lost its data must not help to choose the initial history, unless a safeguard allows it.
-            if peer.0 != -1 || current == 0 && self.safeguards.newcomers.is_some() {
+            if peer.0 != -1 || (current == 0 && self.safeguards.newcomers.is_some()) {
                 self.accepted.insert(member, votes);
             }
         }

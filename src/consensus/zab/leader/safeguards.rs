@@ -35,7 +35,9 @@ impl Safeguards {
     pub(crate) fn note(&mut self, member: ServerId, votes: bool, epoch: i64, introduction: Option<Introduction>) {
         let is_incomplete = introduction.is_some_and(|it| it.is_incomplete);
         let gives_way = introduction.is_some_and(|it| it.rank == (-1, Zxid::ZERO));
-        self.empty.extend((is_incomplete || epoch <= 0 && !gives_way).then_some(member));
+        if is_incomplete || (epoch <= 0 && !gives_way) {
+            self.empty.insert(member);
+        }
 
         // A voter that has lost data proves that the ensemble is not new.
         if is_incomplete && votes {
@@ -56,7 +58,7 @@ impl Safeguards {
         has_data(id)
             || newcomers.contains(&id)
             || lists.all(|voters| {
-                voters.ids().all(&is_present) || self.earlier.is_empty() && self.meets_every_quorum(voters, has_data)
+                voters.ids().all(&is_present) || (self.earlier.is_empty() && self.meets_every_quorum(voters, has_data))
             })
     }
 
@@ -131,7 +133,8 @@ impl Leader {
 
     /// Whether a safeguard is in use.
     pub(super) fn is_guarded(&self) -> bool {
-        !self.safeguards.earlier.is_empty() || self.safeguards.newcomers.is_some() && !self.safeguards.empty.is_empty()
+        let checks_empty_members = self.safeguards.newcomers.is_some() && !self.safeguards.empty.is_empty();
+        !self.safeguards.earlier.is_empty() || checks_empty_members
     }
 
     /// The safeguard that blocks discovery, if a quorum is connected and the phase has lasted for a tick.

@@ -109,7 +109,7 @@ impl Admission {
         let queue = self.queues.entry(source).or_default();
         let overtakes = queue.is_empty() && bytes <= SMALL_WRITE_BYTES.min(self.credit_bytes);
 
-        if overtakes || queue.is_empty() && mutant::is(Mutant::LeadersClientsFirst) {
+        if overtakes || (queue.is_empty() && mutant::is(Mutant::LeadersClientsFirst)) {
             self.credit_bytes = self.credit_bytes.saturating_sub(bytes);
             let place = self.turns.partition_point(|turn| turn.has_overtaken);
             self.turns.insert(place, Turn { source, has_overtaken: true });

@@ -89,7 +89,7 @@ impl Window {
     /// enter an empty link.
     pub fn wants_round(&self, has_waiting: bool) -> bool {
         self.unmarked_bytes() >= self.limit_bytes / 4
-            || has_waiting && self.in_flight_bytes() == 0 && !self.awaits_quorum()
+            || (has_waiting && self.in_flight_bytes() == 0 && !self.awaits_quorum())
     }
 
     /// A round of pings is sent.

@@ -95,7 +95,7 @@ impl Engine {
             return Err(ErrorCode::UNIMPLEMENTED);
         }
         let ttl_fits = create.op == OpCode::CREATE_TTL && (1..=TTL_MAX_MS).contains(&create.ttl_ms);
-        if mode.ttl && !ttl_fits || create.is_fatal() {
+        if (mode.ttl && !ttl_fits) || create.is_fatal() {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         match mode.ephemeral {

@@ -18,7 +18,7 @@ pub(super) fn is_fatal_to_delete(full: &str) -> bool {
 pub(super) fn is_fatal_to_create(full: &str) -> bool {
     let is_limits = full.rsplit('/').next() == Some(path::QUOTA_LIMITS);
     let top = full.strip_prefix(path::QUOTA).and_then(|top| top.strip_prefix('/'));
-    is_fatal_to_delete(full) || is_limits && top.is_some_and(|top| top.starts_with(path::QUOTA_LIMITS))
+    is_fatal_to_delete(full) || (is_limits && top.is_some_and(|top| top.starts_with(path::QUOTA_LIMITS)))
 }
 
 /// Whether setting this data on a quota's stats node makes Java servers crash at the next write below the quota. A

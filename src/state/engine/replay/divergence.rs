@@ -89,9 +89,10 @@ impl Divergence {
         let (zxid, difference) = (record.header.zxid(), logged.wrapping_sub(tree.digest()));
         let is_same_writer = self.compared.is_some_and(|before| before.epoch() == zxid.epoch());
         let is_new = self.since.is_none() && difference != self.harmless;
+        let stays_mispredicted = self.is_mispredicted && is_same_writer;
         // A multi that is too long to explain is excused only if the trees agreed just before it.
         let is_explained = || self.explains(record, difference, tree).unwrap_or(is_same_writer);
-        self.is_mispredicted = difference != 0 && (self.is_mispredicted && is_same_writer || is_new && is_explained());
+        self.is_mispredicted = difference != 0 && (stays_mispredicted || (is_new && is_explained()));
         self.excused |= self.is_mispredicted;
         self.compare(zxid, logged, tree);
         tree.count_digest(logged);
