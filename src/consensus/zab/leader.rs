@@ -75,6 +75,18 @@ enum Phase {
     Broadcast,
 }
 
+/// Once a reconfiguration has designated another leader, this server commits nothing more, and waits for its learners
+/// to disconnect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Retirement {
+    /// No other leader is designated.
+    None,
+    /// The next tick starts the wait, because a commit does not know the time.
+    Begun,
+    /// The wait ends when the last learner has left, or after `syncLimit`.
+    Waiting { since_ms: i64 },
+}
+
 /// A learner's progress through the handshake with this leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -207,9 +219,7 @@ pub struct Leader {
     healthy_ms: i64,
     /// The configuration to activate with this epoch. Discovery moves it to `next`.
     pending: Pending,
-    /// Set once a reconfiguration has designated another leader. This server then commits nothing more, and waits for
-    /// its learners to disconnect. The inner value is the start of that wait, which the next tick sets.
-    retired: Option<Option<i64>>,
+    retirement: Retirement,
     /// The oracle allows this server to continue without the other of two voters.
     granted: bool,
     /// When a voter that elected this leader was first seen in another election.
@@ -298,7 +308,7 @@ impl Leader {
             next_ping_ms: i64::MAX,
             healthy_ms: 0,
             pending: Pending::Nothing,
-            retired: None,
+            retirement: Retirement::None,
             granted: false,
             abandoned_ms: None,
             ended: false,
@@ -313,6 +323,11 @@ impl Leader {
     /// The retained and the outstanding transactions.
     pub fn history(&self) -> &History {
         &self.history
+    }
+
+    /// Whether a reconfiguration has designated another leader.
+    fn is_retired(&self) -> bool {
+        self.retirement != Retirement::None
     }
 
     /// This leader's epoch, once discovery has chosen it.
@@ -474,7 +489,7 @@ impl Leader {
                     }
                     // Once another leader is designated, writes are dropped. Drop syncs too: the learner would mistake
                     // the reply to a sync for the reply to an earlier write.
-                    kind::REQUEST if self.retired.is_some() => Ok(()),
+                    kind::REQUEST if self.is_retired() => Ok(()),
                     kind::REQUEST => {
                         let (op, data) = (packet.requested_op(), packet.data.unwrap_or_default());
                         match op {
@@ -707,12 +722,14 @@ impl Leader {
             }
             return;
         }
-        if let Some(since) = &mut self.retired {
-            let since = *since.get_or_insert(now_ms);
-            if self.links.is_empty() || now_ms - since >= self.times.sync_ms {
-                self.end("a reconfiguration designated another leader".into(), out);
-                return;
-            }
+        if self.retirement == Retirement::Begun {
+            self.retirement = Retirement::Waiting { since_ms: now_ms };
+        }
+        if let Retirement::Waiting { since_ms } = self.retirement
+            && (self.links.is_empty() || now_ms - since_ms >= self.times.sync_ms)
+        {
+            self.end("a reconfiguration designated another leader".into(), out);
+            return;
         }
         if now_ms >= self.next_ping_ms {
             self.ping(now_ms, Link::gets_proposals, out);

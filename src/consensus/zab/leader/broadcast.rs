@@ -1,12 +1,20 @@
 //! Zab's broadcast phase on the leader: sends proposals, counts ACKs, and commits in zxid order once a quorum has
 //! logged a transaction. Also answers forwarded `sync` requests in order with the commits.
 
-use super::{Leader, Membership, Phase, Step};
+use super::{Leader, Membership, Phase, Retirement, Step};
 use crate::consensus::zab::{LinkId, Output, Packet, Rejection, ServerId, kind};
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
 use std::collections::VecDeque;
+
+/// A committed reconfiguration, as COMMITANDACTIVATE announces it.
+#[derive(Clone, Copy)]
+struct Activation {
+    zxid: Zxid,
+    /// The designated leader.
+    leader: ServerId,
+}
 
 impl Leader {
     /// The learner on this link accepts one COMMIT for several transactions, once it has received UPTODATE.
@@ -119,62 +127,107 @@ impl Leader {
     /// Commits the proposals that a quorum has logged (`Leader.tryToCommit`). `alone` is this server's id only if the
     /// oracle has just allowed it to commit alone. An earlier permission may have been revoked.
     pub(super) fn commit(&mut self, alone: Option<ServerId>, out: &mut Vec<Output>) {
-        if self.phase != Phase::Broadcast || self.ended || self.retired.is_some() {
-            return;
+        // A pass can stop before proposals that a quorum has acknowledged already. No further ACK would trigger their
+        // commit, so another pass follows if this one has removed the obstacle.
+        while self.phase == Phase::Broadcast && !self.ended && !self.is_retired() {
+            let was_lagging = self.history.lags_behind();
+            self.raise_committed(alone);
+
+            let activation = self.committed_reconfiguration();
+            self.history.await_learner(self.links.values().any(|link| link.step == Step::Joining));
+            self.send_commits(activation, out);
+
+            // The learners have their COMMIT, but this server's tree may have to wait for its own log.
+            let Some(applied) = self.history.advance(self.committed, |_, _| {}) else { return };
+            out.push(Output::Apply(applied));
+
+            if let Some(activation) = activation
+                && activation.zxid <= applied
+            {
+                // Later proposals now need a quorum of the new configuration only.
+                self.finish_reconfiguration(activation, out);
+                continue;
+            }
+
+            let has_caught_up = was_lagging && !self.history.lags_behind();
+            if !has_caught_up {
+                return;
+            }
         }
+    }
+
+    /// Raises `committed` over the proposals that have their quorum, in zxid order.
+    fn raise_committed(&mut self, alone: Option<ServerId>) {
+        debug_assert_eq!(self.committed, self.history.decided(), "the learners were not sent every commit");
+        debug_assert!(alone.is_none_or(|id| id == self.me), "the oracle's permission is for another server");
+
         // The quorum need not include the leader's own disk, with two exceptions: during a reconfiguration, whose
         // commit designates the next leader, and when too many transactions wait in memory for that disk.
+        let reconfig_zxid = self.next.as_ref().map(|(zxid, _)| *zxid);
+        let waits_for_own_log = reconfig_zxid.is_some() || self.history.lags_behind();
+
         let before = self.committed;
-        let lags = self.history.lags_behind();
-        let limit = if lags || self.next.is_some() { self.history.logged() } else { Zxid(i64::MAX) };
-        for (zxid, _) in self.history.undecided().take_while(|(zxid, _)| *zxid <= limit) {
-            let has = |id: ServerId| self.logged.get(&id).is_some_and(|logged| logged >= zxid);
-            let pending = self.next.as_ref().filter(|(since, _)| zxid >= since);
-            let old = self.active.voters.decide(alone, has)
-                || (pending.is_some() && mutant::is(Mutant::ReconfiguredByTheNewAlone));
-            if !old || !pending.is_none_or(|(_, next)| next.voters.decide(alone, has)) {
+        for &(zxid, _) in self.history.undecided() {
+            if waits_for_own_log && zxid > self.history.logged() {
                 break;
             }
-            self.committed = *zxid;
-            if pending.is_some_and(|(since, _)| since == zxid) {
+            if !self.has_quorum_for(zxid, alone) {
+                break;
+            }
+            self.committed = zxid;
+
+            // The new configuration decides about later proposals, and it may have another leader.
+            if reconfig_zxid == Some(zxid) {
                 break;
             }
         }
+
         if self.committed > before {
             for link in self.links.values_mut() {
                 link.done_without = link.step == Step::Serving && !link.observer && link.acked < self.committed;
             }
         }
-        let reconfigured = self.next.as_ref().map(|(zxid, _)| *zxid).filter(|zxid| *zxid <= self.committed);
-        let leader = reconfigured.map(|zxid| self.designated(zxid));
-        self.history.await_learner(self.links.values().any(|link| link.step == Step::Joining));
-        self.send_commits(reconfigured.zip(leader), out);
-        let Some(applied) = self.history.advance(self.committed, |_, _| {}) else { return };
-        out.push(Output::Apply(applied));
-        if let (Some(zxid), Some(leader)) = (reconfigured.filter(|zxid| *zxid <= applied), leader) {
-            tracing::info!(%zxid, leader, "reconfiguration committed");
-            self.activate(leader, out);
-            // A Java follower that is still synchronizing got the old configuration in NEWLEADER, and would keep it.
-            let late =
-                self.links.iter().filter(|(_, link)| !link.observer && matches!(link.step, Step::Synchronizing(_)));
-            for id in Vec::from_iter(late.map(|(id, _)| *id)) {
-                self.close(
-                    id,
-                    "a reconfiguration was committed while it was synchronizing; it must reconnect".into(),
-                    out,
-                );
-            }
-            // Later proposals now need a quorum of the new configuration only.
-            self.commit(alone, out);
-        } else if lags && !self.history.lags_behind() {
-            // A quorum may have acknowledged later proposals already, and no further ACK would trigger their commit.
-            self.commit(alone, out);
+    }
+
+    /// Whether enough voters have logged this proposal (`Proposal.hasAllQuorums`).
+    fn has_quorum_for(&self, zxid: Zxid, alone: Option<ServerId>) -> bool {
+        let has_logged = |id: ServerId| self.logged.get(&id).is_some_and(|logged| *logged >= zxid);
+        let has_active_quorum = self.active.voters.decide(alone, has_logged);
+
+        // Until a reconfiguration is committed, either configuration may elect the next leader. So a quorum of each
+        // must have the transaction (D12).
+        if let Some((reconfig_zxid, next)) = &self.next
+            && zxid >= *reconfig_zxid
+        {
+            let has_old_quorum = has_active_quorum || mutant::is(Mutant::ReconfiguredByTheNewAlone);
+            return has_old_quorum && next.voters.decide(alone, has_logged);
+        }
+        has_active_quorum
+    }
+
+    /// The proposed reconfiguration, if it is committed.
+    fn committed_reconfiguration(&self) -> Option<Activation> {
+        let &(zxid, _) = self.next.as_ref()?;
+        if zxid > self.committed {
+            return None;
+        }
+        Some(Activation { zxid, leader: self.designated(zxid) })
+    }
+
+    /// Switches to the configuration whose transaction has just been applied.
+    fn finish_reconfiguration(&mut self, Activation { zxid, leader }: Activation, out: &mut Vec<Output>) {
+        tracing::info!(%zxid, leader, "reconfiguration committed");
+        self.activate(leader, out);
+
+        // A Java follower that is still synchronizing got the old configuration in NEWLEADER, and would keep it.
+        let late = self.links.iter().filter(|(_, link)| !link.observer && matches!(link.step, Step::Synchronizing(_)));
+        for id in Vec::from_iter(late.map(|(id, _)| *id)) {
+            self.close(id, "a reconfiguration was committed while it was synchronizing; it must reconnect".into(), out);
         }
     }
 
-    /// Tells the learners of the newly committed transactions. If one is a reconfiguration, `activation` has its zxid and
-    /// the designated leader.
-    fn send_commits(&mut self, activation: Option<(Zxid, ServerId)>, out: &mut Vec<Output>) {
+    /// Tells the learners of the newly committed transactions. `activation` is set if one is a reconfiguration.
+    fn send_commits(&mut self, activation: Option<Activation>, out: &mut Vec<Output>) {
         let (round, committed) = (self.confirmed_round(), self.committed);
         let Leader { history, links, syncs, encoder, informs, .. } = self;
         // The number of transactions that the next cumulative COMMIT stands for.
@@ -187,7 +240,7 @@ impl Leader {
             run += 1;
             let precedes_sync = syncs.front().is_some_and(|(last, ..)| *last <= zxid);
             let ends_run = zxid == committed || precedes_sync || activation.is_some();
-            let designated = activation.filter(|(at, _)| *at == zxid).map(|(_, leader)| leader);
+            let designated = activation.filter(|it| it.zxid == zxid).map(|it| it.leader);
             let mut inform = None;
             for (id, link) in links.iter().filter(|(_, link)| link.gets_proposals()) {
                 let packet = if link.observer {
@@ -217,7 +270,7 @@ impl Leader {
         self.active = next;
         out.push(Output::Activate { text: Some(self.active.text.clone()), leader: Some(leader) });
         if leader != self.me {
-            self.retired = Some(None);
+            self.retirement = Retirement::Begun;
         }
     }
 

@@ -187,6 +187,6 @@ impl Leader {
     pub(crate) fn leads_with(&self, is_included: impl Fn(LinkId) -> bool) -> bool {
         let followers = || self.links.iter().filter(|(id, link)| !link.observer && is_included(**id));
         let has = |member| member == self.me || followers().any(|(_, link)| link.member == member);
-        self.retired.is_none() && self.active.voters.decide(self.granted_alone(), has)
+        !self.is_retired() && self.active.voters.decide(self.granted_alone(), has)
     }
 }
