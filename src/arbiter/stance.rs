@@ -109,47 +109,99 @@ impl Own {
     }
 }
 
+/// Applies rules 1 to 5, in that order.
 pub(super) fn decide(own: &Own, peers: &[&Peer]) -> Stance {
+    // Where several peers qualify equally, their order decides. It must not change between two evaluations.
+    debug_assert!(peers.is_sorted_by(|one, next| one.id < next.id), "the peers are not in the order of their ids");
+
     // Rule 1: if a peer serves with a quorum, rules 2 to 5 ignore the peers that do not serve.
     let has_quorum = peers.iter().any(|peer| peer.summary.serves && !peer.is_outsider);
     let peers = Vec::from_iter(peers.iter().copied().filter(|peer| peer.summary.serves || !has_quorum));
 
-    let choices = peers.iter().filter(|peer| is_bound_by(own, peer));
-    if let Some(chosen) = choices.max_by_key(|peer| (peer.summary.choice.is_some(), peer.generation())) {
-        return match continues_choice(own, &chosen.summary, &peers) {
-            true => Stance::Backs(chosen.generation()),
-            false => Stance::GivesWay(Winner::Generation(chosen.generation())),
-        };
+    // Rules 2 and 3: the operator's choice comes before any comparison of the data.
+    if let Some(chosen) = binding_choice(own, &peers) {
+        if continues_choice(own, &chosen.summary, &peers) {
+            return Stance::Backs(chosen.generation());
+        }
+        return Stance::GivesWay(Winner::Generation(chosen.generation()));
     }
+
+    // Rules 4 and 5 never overrule the operator's choice, and cannot compare damaged data.
     if own.is_chosen || own.is_damaged {
         return Stance::Ordinary;
     }
 
-    let candidates = || peers.iter().filter(|peer| may_win(own, peer));
-    let contains_our_writes = |peer: &Peer| own.relation_of(&peer.summary, own.last_write) == Relation::Contains;
-
-    // This member may lag behind the last quorum, or have lost its record of it. So rule 4 is also settled if a member
-    // that is level with it or ahead has served in a quorum after the peer.
-    let is_ahead = |peer: &Peer| may_win(own, peer) && peer.summary.rank > own.rank;
-    let ahead = || peers.iter().filter(|it| it.has_served_in_quorum() && (is_ahead(it) || is_level(own, it)));
-    let is_unresolved =
-        |peer: &Peer| has_writes_at_risk(own, peer) && ahead().all(|other| other.served_ms <= peer.served_ms);
-
-    // Rule 4 waits only for a peer that has served alone or has a later generation. Any other may come from a second
-    // ensemble that began as a copy of this one, and must not stop a majority.
-    let is_rival = |peer: &Peer| peer.has_served_alone() || peer.generation() > own.lineage.generation();
-    if let Some(rival) = candidates().find(|peer| is_rival(peer) && is_unresolved(peer) && !contains_our_writes(peer)) {
+    // The wait comes first: giving way to a third member could drop the rival's writes.
+    if let Some(rival) = rival_to_wait_for(own, &peers) {
         return Stance::Waits(rival.id);
     }
+    match member_to_give_way_to(own, &peers) {
+        Some(winner) => Stance::GivesWay(Winner::Member(winner.id)),
+        None => Stance::Ordinary,
+    }
+}
 
-    // Rule 5 applies only if no peer of a higher rank has all of this member's commits, including its sessions.
-    let complete = candidates().filter(|peer| own.relation_of(&peer.summary, own.committed) == Relation::Contains);
-    let complete_rank = complete.map(|peer| peer.summary.rank).max();
-    let replaces_sessions = |peer: &Peer| lacks_only_sessions(own, peer) && Some(peer.summary.rank) >= complete_rank;
+/// Rule 2: the peer whose choice this member must accept. A pending choice comes before one that has been served, and
+/// then the later generation wins.
+fn binding_choice<'a>(own: &Own, peers: &[&'a Peer]) -> Option<&'a Peer> {
+    let choices = peers.iter().copied().filter(|peer| is_bound_by(own, peer));
+    choices.max_by_key(|peer| (peer.summary.choice.is_some(), peer.generation()))
+}
 
-    let winners = candidates().filter(|it| (is_unresolved(it) && contains_our_writes(it)) || replaces_sessions(it));
-    let winner = winners.max_by_key(|peer| (peer.summary.rank, peer.id));
-    winner.map_or(Stance::Ordinary, |peer| Stance::GivesWay(Winner::Member(peer.id)))
+/// Rule 4: a peer whose writes are at risk, and that may lack some of this member's. Neither can give way without a
+/// loss.
+fn rival_to_wait_for<'a>(own: &Own, peers: &[&'a Peer]) -> Option<&'a Peer> {
+    candidates(own, peers).find(|peer| {
+        // Any other peer may come from a second ensemble that began as a copy of this one, and must not stop a
+        // majority.
+        let is_rival = peer.has_served_alone() || peer.generation() > own.lineage.generation();
+
+        is_rival && has_unresolved_writes(own, peer, peers) && !has_our_writes(own, peer)
+    })
+}
+
+/// Rules 4 and 5: the best of the peers whose data this member takes instead of competing with it.
+fn member_to_give_way_to<'a>(own: &Own, peers: &[&'a Peer]) -> Option<&'a Peer> {
+    let has_our_commits = |peer: &&Peer| own.relation_of(&peer.summary, own.committed) == Relation::Contains;
+    let best_complete_rank = candidates(own, peers).filter(has_our_commits).map(|peer| peer.summary.rank).max();
+
+    let winners = candidates(own, peers).filter(|peer| {
+        // Rule 4: this peer's history keeps the writes of both.
+        if has_unresolved_writes(own, peer, peers) && has_our_writes(own, peer) {
+            return true;
+        }
+
+        // Rule 5 costs sessions. That is needless if a peer of a higher rank has all of this member's commits.
+        let has_better_peer = best_complete_rank.is_some_and(|rank| rank > peer.summary.rank);
+        lacks_only_sessions(own, peer) && !has_better_peer
+    });
+    winners.max_by_key(|peer| (peer.summary.rank, peer.id))
+}
+
+/// The peers that rules 4 and 5 consider.
+fn candidates<'a>(own: &Own, peers: &[&'a Peer]) -> impl Iterator<Item = &'a Peer> {
+    peers.iter().copied().filter(|peer| may_win(own, peer))
+}
+
+fn has_our_writes(own: &Own, peer: &Peer) -> bool {
+    own.relation_of(&peer.summary, own.last_write) == Relation::Contains
+}
+
+/// Rule 4: whether Zab's order would drop the peer's writes, and no quorum is known to have served since that peer did.
+fn has_unresolved_writes(own: &Own, peer: &Peer, peers: &[&Peer]) -> bool {
+    if !has_writes_at_risk(own, peer) {
+        return false;
+    }
+
+    // This member may lag behind the last quorum, or have lost its record of it. So the question is also settled if a
+    // member that is level with it or ahead has served in a quorum after the peer.
+    let is_settled = peers.iter().any(|other| {
+        let has_served_later = other.has_served_in_quorum() && other.served_ms > peer.served_ms;
+        let is_ahead = may_win(own, other) && other.summary.rank > own.rank;
+
+        has_served_later && (is_ahead || is_level(own, other))
+    });
+    !is_settled
 }
 
 /// What must hold for every result of [`decide`], whatever the peers claim.
