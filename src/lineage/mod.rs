@@ -80,19 +80,32 @@ impl Entry {
         self.start < zxid && zxid <= self.last
     }
 
+    /// Whether the last transaction of `other` lies in the range before this entry, in which its history has none.
     fn skips(&self, other: &Entry) -> bool {
         other.has_transactions() && self.after < other.last && other.last <= self.start
     }
 
-    /// Whether this entry has the last transaction of `other`, whose zxid it covers.
-    fn has_last_of(&self, other: &Entry) -> Option<bool> {
-        let by_last = same(self.last_id, other.last_id).filter(|_| self.last == other.last);
-        // A log does not show where a standalone run began. So entries with different starts and the same last zxid may
-        // describe the same transactions, although their ids differ.
-        let is_ambiguous = self.start != other.start && self.last == other.last;
-        by_last.or(same(self.id, other.id).filter(|_| !is_ambiguous))
+    /// Whether this entry and `other` have the same transaction at the last zxid of `other`. `None` without proof.
+    fn agrees_at_end_of(&self, other: &Entry) -> Option<bool> {
+        debug_assert!(self.covers(other.last), "{self:?} has no transaction {}", other.last);
+
+        if self.last == other.last {
+            // The hashes of that very transaction are the best evidence.
+            if let Some(is_same) = same(self.last_id, other.last_id) {
+                return Some(is_same);
+            }
+            // A log does not show where a standalone run began. So entries with different starts and the same last zxid
+            // may describe the same transactions, although their ids differ.
+            if self.start != other.start {
+                return None;
+            }
+        }
+
+        // One leader or one run has written the whole entry, so its id stands for each of its transactions.
+        same(self.id, other.id)
     }
 
+    /// Whether the two entries cannot belong to one history.
     fn contradicts(&self, other: &Entry) -> bool {
         self.skips(other)
             || other.skips(self)
@@ -102,12 +115,17 @@ impl Entry {
 
     fn end_at(&mut self, last: Zxid) {
         if last != self.last {
-            (self.last, self.last_id) = (last, None);
+            self.last = last;
+            self.last_id = None;
         }
     }
 
     fn extend_to_end_of(&mut self, other: &Entry) {
-        (self.last, self.last_id) = (self.last, self.last_id).max((other.last, other.last_id));
+        // At the same zxid, a known hash replaces an unknown one.
+        if (other.last, other.last_id) > (self.last, self.last_id) {
+            self.last = other.last;
+            self.last_id = other.last_id;
+        }
     }
 }
 
@@ -124,7 +142,8 @@ pub enum Relation {
     Unknown,
 }
 
-/// The entries of a history, oldest first.
+/// The entries of a history, oldest first. Only [`Lineage::new`] checks their order. A damaged file may lack it, so
+/// no method asserts it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     entries: Vec<Entry>,
@@ -218,7 +237,14 @@ impl Lineage {
 
     /// The last transaction up to `zxid`, if a later epoch has left `zxid` out. Otherwise, or without proof, `zxid`.
     pub(crate) fn last_up_to(&self, zxid: Zxid) -> Zxid {
-        self.entries.iter().rfold(zxid, |last, entry| if last <= entry.start { last.min(entry.after) } else { last })
+        let mut last = zxid;
+        // An entry that skips `last` lowers it to the end of the history before that entry.
+        for entry in self.entries.iter().rev() {
+            if last <= entry.start {
+                last = last.min(entry.after);
+            }
+        }
+        last
     }
 
     /// Whether a standalone run has used this zxid or an earlier one of its epoch.
@@ -227,6 +253,7 @@ impl Lineage {
     }
 
     fn push(&mut self, mut entry: Entry) {
+        // An epoch without transactions becomes part of the range that the new entry skips.
         if let Some(idle) = self.entries.pop_if(|last| !last.has_transactions() && last.start >= entry.after) {
             entry.after = entry.after.min(idle.after);
         }
@@ -241,8 +268,12 @@ impl Lineage {
         if self.entries.iter().any(|mine| other.entries.iter().any(|theirs| mine.contradicts(theirs))) {
             return None;
         }
+
+        // Of two entries with one start, the first is kept. That is the one with the lower `after`, because an unknown
+        // `after` equals the start.
         let mut entries = [&self.entries[..], &other.entries[..]].concat();
         entries.sort_by_key(|entry| (entry.start, entry.after));
+
         let mut merged = Lineage { entries: Vec::new(), generation: self.generation.max(other.generation) };
         for mut entry in entries {
             match merged.entries.last_mut() {
@@ -266,12 +297,21 @@ impl Lineage {
     /// A transaction of this history that `loaded` leaves out, although it has the epoch that follows. `entered` is an
     /// epoch of this history whose first transaction may not be recorded yet.
     pub fn gap_in(&self, loaded: &Lineage, entered: Option<i64>) -> Option<Zxid> {
-        let is_own = |it: &&Entry| {
-            let recorded = self.entries.iter().find(|mine| mine.start == it.start);
-            recorded.and_then(|mine| same(mine.id, it.id)).unwrap_or(entered == Some(it.start.epoch().into()))
+        // Only an epoch of this history can show what is missing before it. Another history may well skip transactions.
+        let is_own = |theirs: &&Entry| {
+            let recorded = self.entries.iter().find(|mine| mine.start == theirs.start);
+            match recorded.and_then(|mine| same(mine.id, theirs.id)) {
+                Some(is_same) => is_same,
+                None => entered == Some(theirs.start.epoch().into()),
+            }
         };
 
-        loaded.entries.iter().filter(is_own).find_map(|it| Some(self.entries.iter().rfind(|mine| it.skips(mine))?.last))
+        for theirs in loaded.entries.iter().filter(is_own) {
+            if let Some(skipped) = self.entries.iter().rfind(|mine| theirs.skips(mine)) {
+                return Some(skipped.last);
+            }
+        }
+        None
     }
 
     /// Whether this differs from `earlier` only by further transactions in the last entry.
@@ -288,13 +328,28 @@ impl Lineage {
         let Some(newest) = other.entries.iter().rfind(|entry| entry.has_transactions()) else {
             return Relation::Contains;
         };
+
+        // Histories that share a transaction share all earlier ones. So the newest entry with proof decides, among
+        // those that this history is long enough to have.
         let common = other.up_to(self.end());
-        let mut entries = common.entries.iter().rev().filter(|entry| entry.has_transactions());
-        match entries.find_map(|entry| Some((self.has_last_of(entry)?, entry.last))) {
-            Some((false, _)) => Relation::Forked(self.last_shared_with(other)),
-            _ if self.end() < newest.last => Relation::Behind,
-            Some((true, zxid)) if zxid == newest.last => Relation::Contains,
-            _ => Relation::Unknown,
+        let mut proven_until = None;
+        for theirs in common.entries.iter().rev().filter(|entry| entry.has_transactions()) {
+            match self.has_last_of(theirs) {
+                Some(false) => return Relation::Forked(self.last_shared_with(other)),
+                Some(true) => {
+                    proven_until = Some(theirs.last);
+                    break;
+                }
+                None => {}
+            }
+        }
+
+        if self.end() < newest.last {
+            Relation::Behind
+        } else if proven_until == Some(newest.last) {
+            Relation::Contains
+        } else {
+            Relation::Unknown
         }
     }
 
@@ -315,10 +370,16 @@ impl Lineage {
     /// have the same transactions up to there, and that a later epoch of this history has left out all the rest.
     pub fn truncation_point(&self, other: &Lineage) -> Option<Zxid> {
         let newest = other.entries.iter().rfind(|entry| entry.has_transactions())?;
-        let shared = self.entries.iter().find(|mine| mine.start.counter() == 0 && mine.skips(newest))?.after;
 
-        let has_shared = other.entries.iter().any(|theirs| theirs.covers(shared));
-        (has_shared && self.relation_to(&other.up_to(shared)) == Relation::Contains).then_some(shared)
+        // Only a leader decides that proposals are dropped, so the entry must be an epoch and no standalone run.
+        let next_epoch = self.entries.iter().find(|mine| mine.start.counter() == 0 && mine.skips(newest))?;
+        let shared = next_epoch.after;
+
+        // A log can only be truncated to a transaction that it has.
+        if !other.entries.iter().any(|theirs| theirs.covers(shared)) {
+            return None;
+        }
+        (self.relation_to(&other.up_to(shared)) == Relation::Contains).then_some(shared)
     }
 
     /// Whether the two histories have the same epoch with different first transactions. Unlike a fork, that never results
@@ -331,20 +392,34 @@ impl Lineage {
         self.entries.iter().any(|mine| mine.start == theirs.start && same(mine.id, theirs.id) == Some(false))
     }
 
+    /// Whether this history has the last transaction of `theirs`. `None` without proof.
     fn has_last_of(&self, theirs: &Entry) -> Option<bool> {
         if self.has_rival_of(theirs) {
             return Some(false);
         }
-        let mine = self.entries.iter().find(|mine| mine.skips(theirs) || mine.covers(theirs.last))?;
-        if mine.skips(theirs) { Some(false) } else { mine.has_last_of(theirs) }
+
+        for mine in &self.entries {
+            if mine.skips(theirs) {
+                return Some(false);
+            }
+            if mine.covers(theirs.last) {
+                return mine.agrees_at_end_of(theirs);
+            }
+        }
+        // A lineage may be incomplete, so a zxid that no entry mentions proves nothing.
+        None
     }
 
+    /// The last zxid that both histories have in an entry that is not known to differ; 0 if there is none.
     fn last_shared_with(&self, other: &Lineage) -> Zxid {
-        let shared = |mine: &Entry| {
-            let theirs =
-                other.entries.iter().find(|it| it.start == mine.start && same(it.id, mine.id) != Some(false))?;
-            (mine.has_transactions() && theirs.has_transactions()).then(|| mine.last.min(theirs.last))
-        };
-        self.entries.iter().rev().find_map(shared).unwrap_or(Zxid::ZERO)
+        for mine in self.entries.iter().rev().filter(|mine| mine.has_transactions()) {
+            let may_be_same = |theirs: &&Entry| theirs.start == mine.start && same(theirs.id, mine.id) != Some(false);
+            if let Some(theirs) = other.entries.iter().find(may_be_same)
+                && theirs.has_transactions()
+            {
+                return mine.last.min(theirs.last);
+            }
+        }
+        Zxid::ZERO
     }
 }
