@@ -59,7 +59,7 @@ impl History {
     /// Whether the missing transactions may be in the requested period.
     fn depends_on(&self, gap: &Gap, timeline: &Timeline) -> bool {
         let is_earlier = self.since.is_some_and(|since| timeline.ends_before(gap, since));
-        let is_later = self.until.zip(gap.before).is_some_and(|(until, (_, time_ms))| time_ms > until);
+        let is_later = self.until.zip(gap.before).is_some_and(|(until, before)| before.time_ms > until);
         !is_earlier && !is_later
     }
 }
@@ -313,12 +313,14 @@ pub(crate) fn history(args: &History, out: &mut Output) -> Result<u8, Failure> {
 
     let logs = if start > Zxid::ZERO { "logs that were read" } else { "logs" };
     print_diagnostic(&match scanned.first.zip(scanned.last) {
-        Some(((first, first_ms), (last, last_ms))) => format!(
-            "{} changes in {} transactions. The {logs} reach from {first} ({}) to {last} ({})",
+        Some((first, last)) => format!(
+            "{} changes in {} transactions. The {logs} reach from {} ({}) to {} ({})",
             printer.printed,
             scanned.transactions,
-            rfc3339(first_ms),
-            rfc3339(last_ms)
+            first.zxid,
+            rfc3339(first.time_ms),
+            last.zxid,
+            rfc3339(last.time_ms)
         ),
         None => format!("{}: the {logs} contain no transactions", dirs.logs.display()),
     });

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::reconstruct::load_base;
 use crate::client::{Client, Error};
 use crate::commands::tools::output::{Failure, rfc3339};
-use crate::commands::tools::timeline::{operations, scan};
+use crate::commands::tools::timeline::{Mark, operations, scan};
 use crate::config::{Ensemble, MemberAddress};
 use crate::disk::{Dirs, NodeRefused, Restore, SnapshotNode};
 use crate::wire::printable::escape;
@@ -90,7 +90,7 @@ pub(super) fn contradiction(dirs: &Dirs, zxid: Zxid, sample: Sample) -> Result<O
     }
     // After a gap or damage, the absence of a transaction proves nothing.
     let last = scanned.ok().filter(|scanned| scanned.gaps.is_empty()).and_then(|scanned| scanned.last);
-    let (reach, reach_ms) = last.unwrap_or((zxid, i64::MIN));
+    let Mark { zxid: reach, time_ms: reach_ms } = last.unwrap_or(Mark { zxid, time_ms: i64::MIN });
     Ok(files.unseen.iter().find_map(|(path, &(czxid, ctime))| {
         let created = format!("the ensemble created {} in transaction {czxid} at {}", escape(path), rfc3339(ctime));
         if czxid <= reach {

@@ -120,15 +120,9 @@ fn deletions_after(timeline: &Timeline, top: &str, start: Zxid) -> Result<Deleti
     let from_ms = of_top.map_or(i64::MIN, |deletion| deletion.time_ms.saturating_sub(DELETION_PAUSE_MAX_MS));
     gaps.retain(|gap| !timeline.ends_before(gap, from_ms));
 
-    let has_gap_after = |created| gaps.iter().any(|gap| gap.before.is_some_and(|(zxid, _)| zxid >= created));
+    let has_gap_after = |created| gaps.iter().any(|gap| gap.before.is_some_and(|before| before.zxid >= created));
     let may_be_outdated = created.is_some_and(has_gap_after);
-    Ok(Deletions {
-        of_top,
-        largest,
-        may_be_outdated,
-        gaps,
-        searched_from_ms: scanned.first.map(|(_, time_ms)| time_ms),
-    })
+    Ok(Deletions { of_top, largest, may_be_outdated, gaps, searched_from_ms: scanned.first.map(|first| first.time_ms) })
 }
 
 /// The subtree after the transaction `zxid`.
@@ -195,7 +189,7 @@ fn replay(
         return Err(elsewhere(&gap.what));
     }
     // The start of an epoch is a valid zxid without a transaction.
-    match scanned.last.map_or(base, |(zxid, _)| zxid) {
+    match scanned.last.map_or(base, |last| last.zxid) {
         reached if reached < until && until.counter() > 0 => {
             Err(elsewhere(&format!("transaction {until} is not in the logs; the last one before it is {reached}")))
         }

@@ -95,8 +95,8 @@ impl LaterChanges {
             Ok(())
         })?;
 
-        let finished_ms = scanned.first.map_or(i64::MAX, |(_, time_ms)| time_ms.saturating_add(SNAPSHOT_MAX_MS));
-        let mut gaps = scanned.gaps.into_iter().filter(|gap| gap.before.is_none_or(|(_, ms)| ms < finished_ms));
+        let finished_ms = scanned.first.map_or(i64::MAX, |first| first.time_ms.saturating_add(SNAPSHOT_MAX_MS));
+        let mut gaps = scanned.gaps.into_iter().filter(|gap| gap.before.is_none_or(|it| it.time_ms < finished_ms));
         // The logs of a Java server end before the snapshot of its next SNAP sync.
         match gaps.find(|gap| gap.after.is_some() || next.is_none()) {
             Some(gap) => Err(Failure::new(gap.what)),

@@ -10,7 +10,7 @@ mod target;
 use std::path::{Path, PathBuf};
 
 pub(super) use base::{base_for, read};
-pub(super) use scan::{Gap, operations, scan};
+pub(super) use scan::{Gap, Mark, operations, scan};
 pub(super) use target::last_zxid;
 
 use super::backup::snapshot_time_ms;
@@ -18,24 +18,32 @@ use super::output::{Failure, print_diagnostic};
 use crate::disk::{Archive, Dirs, LogName, LogScan, RealDisk, SnapshotName, StoreError, Watermark, archived_lineage};
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnRecord;
-use scan::{Mark, Scanned};
+use scan::Scanned;
 
 /// The files of one directory, which may have gaps. No replay leads from one period into the next.
+///
+/// When a SNAP sync or a repair replaces a member's data, the old files move to an archive. Each archive is one period,
+/// and the current files are the last.
 struct Period {
     dirs: Dirs,
     /// Newest first.
     snapshots: Vec<SnapshotName>,
     /// Oldest first.
     logs: Vec<LogName>,
-    /// `None` for the current files.
+    /// The zxid of the snapshot that has replaced an archive's files. `None` for the current files.
     replaced_at: Option<Zxid>,
 }
 
 impl Period {
     fn of(dirs: Dirs, replaced_at: Option<Zxid>) -> Result<Period, StoreError> {
-        let counts = |zxid| replaced_at.is_none_or(|end| zxid <= end);
-        let snapshots = dirs.list_snapshots(&RealDisk)?.into_iter().filter(|it| counts(it.zxid)).collect();
-        let logs = dirs.list_logs(&RealDisk)?.into_iter().filter(|it| counts(it.zxid)).collect();
+        let mut snapshots = dirs.list_snapshots(&RealDisk)?;
+        let mut logs = dirs.list_logs(&RealDisk)?;
+
+        // What an archive has after that zxid is not part of the history that went on.
+        if let Some(replaced_at) = replaced_at {
+            snapshots.retain(|snapshot| snapshot.zxid <= replaced_at);
+            logs.retain(|log| log.zxid <= replaced_at);
+        }
         Ok(Period { dirs, snapshots, logs, replaced_at })
     }
 
@@ -43,29 +51,71 @@ impl Period {
         self.snapshots.last().map(|oldest| oldest.zxid)
     }
 
-    /// The zxid before its first log or of its first snapshot, whichever is earlier.
-    fn start(&self) -> Option<Zxid> {
-        self.logs.first().map(|log| Zxid(log.zxid.0 - 1)).into_iter().chain(self.oldest_snapshot()).min()
+    /// The zxid before its first log.
+    fn start_of_logs(&self) -> Option<Zxid> {
+        self.logs.first().map(|oldest| zxid_before(oldest.zxid))
     }
 
-    /// The last transaction of an archive, without those that are known to be uncommitted.
+    /// The start of its logs or its first snapshot, whichever is earlier. `None` if it has no files.
+    fn start(&self) -> Option<Zxid> {
+        earlier(self.start_of_logs(), self.oldest_snapshot())
+    }
+
+    /// The last transaction of an archive, without those that are known to be uncommitted. `None` for the current
+    /// files, which may still grow.
     fn end(&self) -> Option<Zxid> {
         let replaced_at = self.replaced_at?;
-        Some(self.last_up_to(last_zxid(&self.dirs).map_or(replaced_at, |last| last.min(replaced_at))))
+        let last = match last_zxid(&self.dirs) {
+            Ok(last) => last.min(replaced_at),
+            // Damage hides the real end. A scan that gets there reports it.
+            Err(_) => replaced_at,
+        };
+        Some(self.last_up_to(last))
+    }
+
+    /// The last transaction before a gap, if `zxid` lies after the end of an archive or in the gap of a SNAP sync.
+    fn end_before(&self, zxid: Zxid) -> Option<Zxid> {
+        match self.end() {
+            Some(end) if end < zxid => Some(end),
+            _ => self.end_before_sync(zxid),
+        }
     }
 
     /// The last transaction before the gap of a SNAP sync, if `zxid` lies in such a gap.
     fn end_before_sync(&self, zxid: Zxid) -> Option<Zxid> {
         let synced = Watermark::read(&RealDisk, &self.dirs).syncs().find(|synced| zxid < *synced)?;
-        let log = self.logs.iter().rfind(|log| log.zxid <= synced).filter(|log| log.zxid <= zxid)?;
-        let (end, _) = scan(&self.dirs, (Zxid(log.zxid.0 - 1), Some(zxid)), |_| Ok(())).ok()?.last?;
 
-        (end < zxid && self.snapshots.iter().all(|snapshot| snapshot.zxid != zxid)).then_some(end)
+        // The gap follows the last log before the sync. If that log begins after `zxid`, so does the gap.
+        let log = self.logs.iter().rfind(|log| log.zxid <= synced)?;
+        if log.zxid > zxid {
+            return None;
+        }
+
+        let scanned = scan(&self.dirs, (zxid_before(log.zxid), Some(zxid)), |_| Ok(())).ok()?;
+        let end = scanned.last?.zxid;
+        if end >= zxid || self.snapshots.iter().any(|snapshot| snapshot.zxid == zxid) {
+            return None;
+        }
+        Some(end)
     }
 
+    /// The last transaction up to `zxid` that the history has kept, as far as the archive's lineage shows.
     fn last_up_to(&self, zxid: Zxid) -> Zxid {
         archived_lineage(&RealDisk, &self.dirs).last_up_to(zxid)
     }
+}
+
+/// A transaction log of any period.
+struct Log {
+    /// The zxid in its name.
+    first: Zxid,
+    path: PathBuf,
+}
+
+/// A snapshot of any period.
+struct Snapshot<'a> {
+    dirs: &'a Dirs,
+    name: &'a SnapshotName,
 }
 
 pub(super) struct Timeline {
@@ -76,14 +126,19 @@ pub(super) struct Timeline {
 impl Timeline {
     /// Only lists the files.
     pub fn of(dirs: &Dirs) -> Result<Timeline, Failure> {
+        // The periods are collected newest first, because the later ones decide whether an archive still counts.
         let mut periods = vec![Period::of(dirs.clone(), None)?];
         for archive in Archive::list(&RealDisk, dirs)?.into_iter().rev() {
-            // A restore or a reset has taken the data back to before the end of this archive.
-            if periods.iter().rev().find_map(Period::oldest_snapshot).is_some_and(|next| next < archive.replaced_at) {
+            // If the next snapshot is older than the end of this archive, a restore or a reset has rolled the data
+            // back. The archive then belongs to an abandoned history.
+            let next_snapshot = periods.iter().rev().find_map(Period::oldest_snapshot);
+            if next_snapshot.is_some_and(|next| next < archive.replaced_at) {
                 continue;
             }
+
             match Period::of(archive.existing_dirs(&RealDisk, dirs), Some(archive.replaced_at)) {
-                Ok(period) => periods.extend(period.start().map(|_| period)),
+                Ok(period) if period.start().is_some() => periods.push(period),
+                Ok(_empty) => {}
                 Err(error) => print_diagnostic(&format!("note: {error}")),
             }
         }
@@ -99,44 +154,62 @@ impl Timeline {
     /// The directories from which the state at `zxid` can be rebuilt.
     pub fn files_with(&self, zxid: Zxid) -> Result<&Dirs, Failure> {
         let reaches_back = |period: &&Period| period.oldest_snapshot().is_some_and(|oldest| oldest <= zxid);
-        let Some(period) = self.periods.iter().rfind(reaches_back) else { return Ok(self.current()) };
+        let Some(period) = self.periods.iter().rfind(reaches_back) else {
+            // No snapshot is old enough, which `base_for` will report.
+            return Ok(self.current());
+        };
 
-        match period.end().filter(|end| *end < zxid).or_else(|| period.end_before_sync(zxid)) {
-            None => Ok(&period.dirs),
-            Some(end) => Err(Failure::new(format!(
+        if let Some(end) = period.end_before(zxid) {
+            return Err(Failure::new(format!(
                 "{}: transaction {zxid} is not in the history: a SNAP sync or a repair replaced the transactions after \
                  {end}. Use a backup, or the files of another member",
                 self.current()
-            ))),
+            )));
         }
+        Ok(&period.dirs)
     }
 
-    /// The first zxid and the path of each log, newest first.
-    fn logs(&self) -> impl Iterator<Item = (Zxid, PathBuf)> {
+    /// Newest first.
+    fn logs(&self) -> impl Iterator<Item = Log> {
+        self.periods.iter().rev().flat_map(|period| {
+            period.logs.iter().rev().map(|log| Log { first: log.zxid, path: period.dirs.logs.join(&log.name) })
+        })
+    }
+
+    /// Newest first.
+    fn snapshots(&self) -> impl Iterator<Item = Snapshot<'_>> {
         let periods = self.periods.iter().rev();
-        periods.flat_map(|period| period.logs.iter().rev().map(|log| (log.zxid, period.dirs.logs.join(&log.name))))
+        periods.flat_map(|period| period.snapshots.iter().map(|name| Snapshot { dirs: &period.dirs, name }))
     }
 
     /// The first transaction of each log in which it is readable, newest first.
     fn log_starts(&self) -> impl Iterator<Item = Mark> {
-        self.logs().filter_map(|(zxid, path)| Some((zxid, first_time_ms(&path)?)))
+        self.logs().filter_map(|log| Some(Mark { zxid: log.first, time_ms: first_time_ms(&log.path)? }))
     }
 
     /// The zxid before the newest `count` logs; 0 if there is no older one.
     pub fn start_of_newest(&self, count: usize) -> Zxid {
-        let mut logs = self.logs().skip(count - 1);
-        logs.next().zip(logs.next()).map_or(Zxid::ZERO, |((first, _), _)| Zxid(first.0 - 1))
+        debug_assert!(count > 0, "a search reads at least one log");
+
+        let mut logs = self.logs();
+        let Some(oldest_included) = logs.nth(count - 1) else { return Zxid::ZERO };
+        let has_older_log = logs.next().is_some();
+
+        if has_older_log { zxid_before(oldest_included.first) } else { Zxid::ZERO }
     }
 
     /// A zxid up to which all transactions are older than `time_ms`. Two consecutive logs must begin before that time,
     /// because a leader whose clock was behind may have written one.
     pub fn start_before(&self, time_ms: i64) -> Zxid {
+        // The start of the next newer log, if that is early enough. The log before it has to confirm it.
         let mut candidate: Option<Mark> = None;
-        for (zxid, first_ms) in self.log_starts() {
-            if let Some((first, _)) = candidate.filter(|(_, later_ms)| first_ms <= *later_ms) {
-                return Zxid(first.0 - 1);
+        for start in self.log_starts() {
+            if let Some(newer) = candidate
+                && start.time_ms <= newer.time_ms
+            {
+                return zxid_before(newer.zxid);
             }
-            candidate = (first_ms < time_ms).then_some((zxid, first_ms));
+            candidate = if start.time_ms < time_ms { Some(start) } else { None };
         }
         Zxid::ZERO
     }
@@ -148,59 +221,104 @@ impl Timeline {
         mut visit: impl FnMut(&TxnRecord) -> Result<(), Failure>,
     ) -> Result<Scanned, Failure> {
         let mut scanned = Scanned::default();
-        for (at, period) in self.periods.iter().enumerate() {
-            let next = self.periods.get(at + 1).and_then(Period::start);
-            if next.is_some_and(|next| next <= after) {
+        for (index, period) in self.periods.iter().enumerate() {
+            // A period is not needed if the next one reaches back far enough.
+            let next_start = self.periods.get(index + 1).and_then(Period::start);
+            if next_start.is_some_and(|next_start| next_start <= after) {
                 continue;
             }
 
-            let oldest = period.logs.first().filter(|_| at == 0).map(|log| Zxid(log.zxid.0 - 1)).or(period.start());
-            let from = oldest.max(scanned.last.map(|(last, _)| last)).map_or(after, |from| from.max(after));
-            let end = period.end();
-            scanned.read(&period.dirs, (from, end.into_iter().chain(until).min()), &mut visit)?;
+            // Periods may overlap, and no transaction must be visited twice.
+            let mut from = after;
+            if let Some(last) = scanned.last {
+                from = from.max(last.zxid);
+            }
+            if let Some(start) = self.scan_start(index) {
+                from = from.max(start);
+            }
 
-            let Some((end, next)) = end.zip(next).filter(|(end, _)| until.is_none_or(|until| until > *end)) else {
+            let end = period.end();
+            scanned.read(&period.dirs, (from, earlier(end, until)), &mut visit)?;
+
+            // The scan is over after the last period that has files, or once it has reached `until`.
+            let (Some(end), Some(next_start)) = (end, next_start) else { break };
+            if until.is_some_and(|until| until <= end) {
                 break;
-            };
-            if end < period.last_up_to(next) {
-                scanned.add_gap(format!("a SNAP sync or a repair replaced the transactions after {end}, up to {next}"));
+            }
+
+            // Zxids jump at a new epoch, so only the lineage can tell whether the two periods adjoin.
+            if end < period.last_up_to(next_start) {
+                scanned.add_gap(format!(
+                    "a SNAP sync or a repair replaced the transactions after {end}, up to {next_start}"
+                ));
             }
         }
         Ok(scanned)
     }
 
-    /// The snapshot that stands for all that is missing between two transactions, or at either end of the logs.
-    fn snapshot_between(&self, before: Option<Mark>, after: Option<Mark>) -> Option<(&Dirs, &SnapshotName)> {
-        let periods = self.periods.iter().rev();
-        let mut snapshots = periods.flat_map(|period| period.snapshots.iter().map(|name| (&period.dirs, name)));
+    /// The zxid after which the period at `index` is expected to have every transaction.
+    fn scan_start(&self, index: usize) -> Option<Zxid> {
+        let period = &self.periods[index];
+        match period.start_of_logs() {
+            // The history begins with the oldest log, even if an older snapshot is left.
+            Some(start) if index == 0 => Some(start),
+            _ => period.start(),
+        }
+    }
 
-        snapshots.find(|(_, name)| after.is_none_or(|(after, _)| name.zxid < after)).filter(|(_, name)| {
-            before.is_none_or(|(before, _)| before < name.zxid) && after.is_none_or(|(it, _)| it.follows(name.zxid))
-        })
+    /// The snapshot that stands for all that is missing between two transactions, or at either end of the logs.
+    fn snapshot_between(&self, before: Option<Mark>, after: Option<Mark>) -> Option<Snapshot<'_>> {
+        // Only the newest snapshot that precedes `after` can reach up to it.
+        let snapshot = self.snapshots().find(|it| after.is_none_or(|after| it.name.zxid < after.zxid))?;
+
+        let is_in_gap = before.is_none_or(|before| before.zxid < snapshot.name.zxid);
+        let closes_gap = after.is_none_or(|after| after.zxid.follows(snapshot.name.zxid));
+        if is_in_gap && closes_gap { Some(snapshot) } else { None }
     }
 
     /// Whether all that is missing in `gap` is known to be older than `time_ms`.
     pub fn ends_before(&self, gap: &Gap, time_ms: i64) -> bool {
-        gap.after.is_some_and(|(_, after_ms)| after_ms < time_ms) || self.is_covered_before(gap, time_ms)
+        gap.after.is_some_and(|after| after.time_ms < time_ms) || self.is_covered_before(gap, time_ms)
     }
 
+    /// Whether a snapshot that was written before `time_ms` has all that is missing in `gap`.
     fn is_covered_before(&self, gap: &Gap, time_ms: i64) -> bool {
-        let Some((dirs, snapshot)) = self.snapshot_between(gap.before, gap.after) else { return false };
-        let plausible = gap.before.map_or(1, |(_, before_ms)| before_ms)..time_ms;
+        let Some(snapshot) = self.snapshot_between(gap.before, gap.after) else { return false };
+        let Some(written_ms) = snapshot_time_ms(snapshot.dirs, &snapshot.name.name) else { return false };
 
-        snapshot_time_ms(dirs, &snapshot.name).is_some_and(|written_ms| plausible.contains(&written_ms))
-            && self.is_followed_by(snapshot, gap.after)
+        // A file has lost its time in a copy if that is 0, or precedes a transaction that the snapshot contains.
+        let earliest_ms = gap.before.map_or(1, |before| before.time_ms);
+        (earliest_ms..time_ms).contains(&written_ms) && self.is_followed_by(snapshot.name, gap.after)
     }
 
     /// Whether no log is damaged or missing between `snapshot` and the transaction `next`, or the end.
     fn is_followed_by(&self, snapshot: &SnapshotName, next: Option<Mark>) -> bool {
-        let scanned = self.scan((snapshot.zxid, next.map(|(zxid, _)| zxid)), |_| Ok(()));
+        let scanned = self.scan((snapshot.zxid, next.map(|next| next.zxid)), |_| Ok(()));
         scanned.is_ok_and(|scanned| scanned.gaps.is_empty())
     }
 }
 
+/// The start of a scan whose first transaction is `first`. A scan excludes its start.
+fn zxid_before(first: Zxid) -> Zxid {
+    Zxid(first.0 - 1)
+}
+
+/// The earlier of two zxids, or the only one that is given.
+fn earlier(one: Option<Zxid>, other: Option<Zxid>) -> Option<Zxid> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
+    }
+}
+
+/// The time of the first transaction in a log, if that is readable.
 fn first_time_ms(log: &Path) -> Option<i64> {
     let (mut scan, _) = LogScan::open(&RealDisk, log).ok()?;
-    let frame = scan.next_frame().ok()?.ok().filter(|frame| frame.is_good())?;
-    Some(TxnRecord::decode(frame.body).ok()?.header.time_ms)
+    let Ok(Ok(frame)) = scan.next_frame() else { return None };
+    if !frame.is_good() {
+        return None;
+    }
+
+    let record = TxnRecord::decode(frame.body).ok()?;
+    Some(record.header.time_ms)
 }

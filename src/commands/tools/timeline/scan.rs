@@ -27,7 +27,11 @@ pub fn operations<'r>(record: &'r TxnRecord<'r>) -> impl Iterator<Item = (&'r st
 }
 
 /// The zxid and the time of a transaction.
-pub type Mark = (Zxid, i64);
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Mark {
+    pub zxid: Zxid,
+    pub time_ms: i64,
+}
 
 /// A place at which transactions are missing or damaged.
 pub struct Gap {
@@ -89,13 +93,13 @@ impl Scanned {
         while let Some(error) = self.read_to_failure(dirs, (after, until), visit, show)? {
             self.add_gap(error.cause());
 
-            let reached = self.last.map_or(after.next(), |(last, _)| last.max(after.next()));
+            let reached = self.last.map_or(after.next(), |last| last.zxid.max(after.next()));
             let Some(next) = logs.iter().find(|log| log.zxid > reached) else { break };
             after = Zxid(next.zxid.0 - 1);
         }
         progress.finish_and_clear();
 
-        let reached = self.last.map_or(after, |(last, _)| last.max(after));
+        let reached = self.last.map_or(after, |last| last.zxid.max(after));
         let beyond = Zxid(limit.0.saturating_add(1));
         let skipped = snapshots.skipped_before(beyond).filter(|snapshot| *snapshot > reached);
         let is_reported = self.gaps.last().is_some_and(|gap| gap.after.is_none());
@@ -149,7 +153,7 @@ impl Scanned {
             }
             reported = reader.ends().len();
 
-            self.count((zxid, time_ms));
+            self.count(Mark { zxid, time_ms });
             previous = zxid;
             if self.transactions.is_multiple_of(PROGRESS_INTERVAL) {
                 show_progress(zxid, offset);

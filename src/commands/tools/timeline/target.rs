@@ -1,9 +1,9 @@
 //! Turns `--zxid` or `--time` into the last transaction of the requested state. Must not guess: a time inside a gap is
 //! an error.
 
-use super::Timeline;
 use super::base::read_nodes;
 use super::scan::Mark;
+use super::{Snapshot, Timeline, zxid_before};
 use crate::commands::tools::backup::{end_of, snapshot_time_ms};
 use crate::commands::tools::output::{Failure, print_diagnostic, rfc3339};
 use crate::disk::{Dirs, RealDisk, SnapshotName};
@@ -48,17 +48,17 @@ impl Timeline {
     fn at_time(&self, time_ms: i64) -> Result<Zxid, Failure> {
         let start = self.start_before(time_ms.saturating_add(1));
         // A log may hold only uncommitted transactions, which the scan leaves out.
-        let mut earlier_logs = self.logs().map(|(zxid, _)| zxid).filter(|zxid| *zxid <= start.next());
-        let start = earlier_logs.find(|zxid| self.has_logged(*zxid)).map_or(Zxid::ZERO, |zxid| Zxid(zxid.0 - 1));
+        let mut earlier_logs = self.logs().map(|log| log.first).filter(|zxid| *zxid <= start.next());
+        let start = earlier_logs.find(|zxid| self.has_logged(*zxid)).map_or(Zxid::ZERO, zxid_before);
 
-        let later_logs = self.log_starts().take_while(|(zxid, _)| *zxid > start).filter(|(_, ms)| *ms > time_ms);
-        let until = Vec::from_iter(later_logs).into_iter().map(|(zxid, _)| zxid).rfind(|zxid| self.has_logged(*zxid));
+        let later_logs = self.log_starts().take_while(|log| log.zxid > start).filter(|log| log.time_ms > time_ms);
+        let until = Vec::from_iter(later_logs).into_iter().map(|log| log.zxid).rfind(|zxid| self.has_logged(*zxid));
 
         let (mut before, mut after) = (None, None);
         let scanned = self.scan((start, until), |record| {
             if after.is_none() {
                 let side = if record.header.time_ms > time_ms { &mut after } else { &mut before };
-                *side = Some((record.header.zxid(), record.header.time_ms));
+                *side = Some(Mark { zxid: record.header.zxid(), time_ms: record.header.time_ms });
             }
             Ok(())
         })?;
@@ -67,7 +67,7 @@ impl Timeline {
         }
 
         let mut gap = scanned.gaps.into_iter().find(|gap| gap.before == before).map(|gap| gap.what);
-        if let Some((dirs, snapshot)) = self.snapshot_between(before, after) {
+        if let Some(Snapshot { dirs, name: snapshot }) = self.snapshot_between(before, after) {
             let is_all_data = before.or(after).is_none();
             if existed_at(dirs, snapshot, time_ms).unwrap_or(is_all_data) && self.is_followed_by(snapshot, after) {
                 return Ok(snapshot.zxid);
@@ -77,7 +77,7 @@ impl Timeline {
         }
 
         match (before, gap) {
-            (Some((zxid, _)), None) => Ok(zxid),
+            (Some(before), None) => Ok(before.zxid),
             (Some(before), Some(gap)) => Err(in_gap(time_ms, before, &gap)),
             (None, _) => Err(too_early(time_ms, after)),
         }
@@ -98,18 +98,19 @@ fn existed_at(dirs: &Dirs, snapshot: &SnapshotName, time_ms: i64) -> Option<bool
     plausible.contains(&snapshot_time_ms(dirs, &snapshot.name)?).then_some(true)
 }
 
-fn in_gap(time_ms: i64, (zxid, before_ms): Mark, gap: &str) -> Failure {
+fn in_gap(time_ms: i64, before: Mark, gap: &str) -> Failure {
     Failure::new(format!(
-        "the logs do not show the state at {}: {gap}. Use a backup or the files of another member, or --zxid {zxid} for \
+        "the logs do not show the state at {}: {gap}. Use a backup or the files of another member, or --zxid {} for \
          the state at {}",
         rfc3339(time_ms),
-        rfc3339(before_ms)
+        before.zxid,
+        rfc3339(before.time_ms)
     ))
 }
 
 fn too_early(time_ms: i64, first: Option<Mark>) -> Failure {
     let why = match first {
-        Some((_, first_ms)) => format!("the first transaction in the logs is from {}", rfc3339(first_ms)),
+        Some(first) => format!("the first transaction in the logs is from {}", rfc3339(first.time_ms)),
         None => "the snapshot has later changes, and the logs have no transaction".into(),
     };
     Failure::new(format!("{} is too early: {why}", rfc3339(time_ms)))
