@@ -339,8 +339,9 @@ impl Check<'_> {
         let files = &mut self.state.files[n];
         (files.dropped, files.is_damaged) = (None, !is_saved);
         if !is_saved {
-            files.suffer();
-            (files.kept, files.accepted_epoch, files.current_epoch) = (None, -1, -1);
+            files.record_accident();
+            files.forget_epochs();
+            files.kept = None;
             self.loses_standalone_writes(n);
         }
     }
@@ -359,7 +360,7 @@ impl Check<'_> {
         }
         let (Node { disk, storage, .. }, files) = (&self.nodes[n], &mut self.state.files[n]);
         if last < durable {
-            files.suffer();
+            files.record_accident();
             files.lacks_data = true;
             files.kept.take_if(|(kept, _)| *kept > last && files.is_damaged);
         }

@@ -157,7 +157,7 @@ impl Check<'_> {
     /// A standalone server has acknowledged a transaction on the directory of member `n`.
     pub fn written_standalone(&mut self, n: usize, zxid: Zxid, record: Bytes) {
         let (files, transaction) = (&mut self.state.files[n], (zxid, record));
-        files.suffer();
+        files.record_accident();
         if changes_znode(&transaction) {
             files.standalone_write = Some(transaction.clone());
         }

@@ -1,4 +1,7 @@
-//! Watches self-healing (H1, H2, H4): what a member may do after the accidents that the injector has reported.
+//! Checks the invariants H1 to H4 of self-healing (`docs/contributing/invariants.md`).
+//!
+//! The fault injector reports each accident here, and [`Files`] remembers it. When a member then gives up its files,
+//! rebuilds its tree or finds damage, an accident must explain that. Otherwise the repair would hide a bug.
 
 use super::Check;
 use super::files::Files;
@@ -7,12 +10,16 @@ use crate::simulation::coverage::Situation;
 use crate::simulation::driver::Process;
 use crate::wire::proto::Zxid;
 
+/// Stands for an epoch that the member may have lost. It is lower than any real one, so the next start may find any
+/// (D6).
+const LOST_EPOCH: i64 = -1;
+
 /// What the injector has done to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Harm {
     /// A snapshot or log that a start needs is damaged or gone.
     Data,
-    /// The same for one that no start needs.
+    /// A snapshot or log that no start needs is damaged or gone.
     OldData,
     /// An epoch file, or another control file that exists only once, is damaged or gone.
     SingleFile,
@@ -22,23 +29,33 @@ pub enum Harm {
     Memory,
 }
 
-/// A set of servers, by their indexes.
+/// A set of servers, with one bit for each.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Servers(u8);
 
 impl Servers {
+    /// Adds the server with the index `n`, whose id is `n + 1`.
     pub fn insert(&mut self, n: usize) {
         self.0 |= 1 << n;
     }
 
     pub(super) fn has(self, id: ServerId) -> bool {
-        self.0 >> (id - 1) & 1 == 1
+        let n = id - 1;
+        (self.0 & (1 << n)) != 0
     }
 }
 
 impl Files {
-    pub(super) fn suffer(&mut self) {
-        (self.is_harmed, self.acknowledged) = (true, self.acknowledged.max(self.durable));
+    /// The log may be shorter after an accident, so this remembers how far the member may have acknowledged it.
+    pub(super) fn record_accident(&mut self) {
+        self.is_harmed = true;
+        self.acknowledged = self.highest_logged();
+    }
+
+    /// From now on, the member need not remember its `acceptedEpoch` and `currentEpoch`.
+    pub(super) fn forget_epochs(&mut self) {
+        self.accepted_epoch = LOST_EPOCH;
+        self.current_epoch = LOST_EPOCH;
     }
 
     /// Whether its member has had an accident since it last served.
@@ -46,9 +63,16 @@ impl Files {
         self.is_harmed
     }
 
-    /// A quorum that commits a later transaction without this member does not depend on any of its promises.
+    /// The end of the log, or its end before an accident if that was later.
+    fn highest_logged(&self) -> Zxid {
+        self.durable.max(self.acknowledged)
+    }
+
+    /// The highest zxid that the member has vouched for, with an ACK or by accepting an epoch. Once a quorum has
+    /// committed a later transaction without this member, nothing depends on its data.
     pub fn promised(&self) -> Zxid {
-        self.durable.max(self.acknowledged).max(Zxid(self.accepted_epoch << 32))
+        let accepted_epoch_start = Zxid(self.accepted_epoch << 32);
+        self.highest_logged().max(accepted_epoch_start)
     }
 
     /// The current epoch and the end of the log, by which Zab compares candidates.
@@ -58,42 +82,70 @@ impl Files {
 
     /// Whether the transaction is on disk, or was when the member acknowledged it.
     pub(super) fn has_had(&self, zxid: Zxid) -> bool {
-        self.durable.max(self.acknowledged) >= zxid
+        self.highest_logged() >= zxid
     }
 
+    /// Whether the member has lost transactions, and is able to notice that. A leader must not count it then (H1).
     pub(super) fn must_not_count(&self) -> bool {
         self.lacks_data && !self.is_disguised
     }
+
+    /// Whether a start may find these files unusable.
+    fn may_fail_to_load(&self) -> bool {
+        // An interrupted SNAP sync renames the newest logs first, so a damaged older one may now be the last.
+        let needs_damaged_log = self.has_old_damage && self.installing.is_some();
+
+        // A Java server leaves no marker of an incomplete SNAP sync, so the digests of its fuzzy range look wrong.
+        let last_on_disk = self.last().min(self.durable);
+        let looks_damaged = self.has_leftovers && !self.is_whole_at(last_on_disk);
+
+        self.is_damaged || needs_damaged_log || looks_damaged
+    }
 }
 
+/// The accidents that the injector reports, and the events that end their effects.
 impl Check<'_> {
-    pub fn harmed(&mut self, n: usize, harm: Harm) {
+    /// The injector is about to damage a file or the tree of member `n`.
+    pub fn harmed(&mut self, n: usize, mut harm: Harm) {
         let files = &mut self.state.files[n];
-        // It may have been the second copy.
-        let harm = if harm == Harm::RedundantFile && files.is_harmed { Harm::SingleFile } else { harm };
+        // An earlier accident may have destroyed the other copy.
+        if harm == Harm::RedundantFile && files.is_harmed {
+            harm = Harm::SingleFile;
+        }
+        files.record_accident();
+
         match harm {
-            Harm::Data => (files.is_damaged, files.has_old_damage) = (true, true),
-            Harm::OldData => {
-                files.is_damaged |= files.has_leftovers || !files.gaps.is_empty();
+            Harm::Data => {
+                files.is_damaged = true;
                 files.has_old_damage = true;
+                files.dropped = None;
+                self.loses_standalone_writes(n);
             }
-            Harm::SingleFile => (files.is_damaged, files.accepted_epoch, files.current_epoch) = (true, -1, -1),
+            Harm::OldData => {
+                files.has_old_damage = true;
+                // The injector takes a file for old by its name. That is reliable only in an unbroken history.
+                if files.has_leftovers || !files.gaps.is_empty() {
+                    files.is_damaged = true;
+                }
+            }
+            Harm::SingleFile => {
+                files.is_damaged = true;
+                files.forget_epochs();
+            }
             Harm::RedundantFile => {}
             Harm::Memory => {
                 files.is_diverged = true;
+                // A comparison shows only that two trees differ, so any member may suspect its own.
                 self.state.may_doubt.fill(true);
             }
         }
-        files.suffer();
-        if harm == Harm::Data {
-            files.dropped = None;
-            self.loses_standalone_writes(n);
-        }
     }
 
-    /// The other members cannot know that an accident has destroyed these writes, and may still wait for them.
+    /// An accident destroys the writes of a standalone run on member `n`, if it has any. The other members cannot know
+    /// that, and may still wait for them.
     pub(super) fn loses_standalone_writes(&mut self, n: usize) {
-        if self.state.files[n].standalone_write.take().is_some() {
+        let lost_write = self.state.files[n].standalone_write.take();
+        if lost_write.is_some() {
             self.state.may_expect_standalone.fill(true);
         }
     }
@@ -101,11 +153,17 @@ impl Check<'_> {
     /// Other data directories take the place of those of member `n`. Its configuration files stay.
     pub fn replaced(&mut self, n: usize, other: Files) {
         self.loses_standalone_writes(n);
-        let files = &mut self.state.files[n];
-        files.suffer();
-        let lacks_data = other.lacks_data || other.durable < files.durable;
-        let Files { acknowledged, version, is_disguised, .. } = *files;
-        *files = Files { is_harmed: true, lacks_data, acknowledged, version, is_disguised, ..other };
+
+        // What the member has acknowledged remains a fact, whichever files it has now.
+        let old = &self.state.files[n];
+        self.state.files[n] = Files {
+            is_harmed: true,
+            lacks_data: other.lacks_data || other.durable < old.durable,
+            acknowledged: old.highest_logged(),
+            version: old.version,
+            is_disguised: old.is_disguised,
+            ..other
+        };
     }
 
     /// Member `n` has its own directories again, after it had none or a wrong one.
@@ -118,26 +176,76 @@ impl Check<'_> {
         self.state.files[n].is_disguised = true;
     }
 
-    /// A member takes its files for unusable, or sets them aside (H2).
+    /// A member serves, and is not waiting for its disk. Its accidents are over.
+    pub(super) fn healed(&mut self, p: &Process) {
+        let files = &mut self.state.files[p.n];
+        files.is_disguised = false;
+        if files.is_harmed {
+            files.is_harmed = false;
+            self.reach(Situation::Healed);
+        }
+    }
+
+    /// The scrubber has finished a pass that began after the last damage. A start must succeed from here on.
+    pub fn scrubbed(&mut self, n: usize) {
+        self.state.files[n].is_damaged = false;
+    }
+}
+
+/// The actions of a member that the invariants restrict.
+impl Check<'_> {
+    /// A leader is about to enter `epoch`. Checks the voters that it has counted for that (H1, I1).
+    pub(super) fn counted(&mut self, p: &Process, epoch: i64) {
+        let Some(voters) = p.active().map(Voters::of) else { return };
+        // An oracle lets one of two voters lead without a quorum.
+        if self.plan.oracle.is_some() {
+            return;
+        }
+
+        // I1: a voter that had accepted this epoch before may have accepted it from another leader.
+        let has_fresh_quorum = voters.is_quorum(|id| id == p.id() || p.role.promised.has(id));
+        self.rule(p.n, has_fresh_quorum, format_args!("I1: counts a member that had accepted epoch {epoch} before"));
+
+        // The role records only the learners, so add the leader.
+        let mut present = p.role.present;
+        present.insert(p.n);
+        let mut countable = p.role.countable;
+        if !self.state.files[p.n].must_not_count() {
+            countable.insert(p.n);
+        }
+
+        // H1: if the voters that are absent or have lost data form a quorum, they may have committed a transaction that
+        // the leader cannot see. That is allowed only if all voters are present, because waiting could not bring it
+        // back.
+        let may_miss_commit = voters.is_quorum(|id| !countable.has(id));
+        let are_all_present = voters.ids().all(|id| present.has(id));
+        let is_allowed = are_all_present || !may_miss_commit;
+        self.rule(p.n, is_allowed, format_args!("H1: counts a member that has lost data for epoch {epoch}"));
+    }
+
+    /// Member `n` finds its files unusable, or sets them aside. That needs a reason (H2). `has_replacement` is true if
+    /// it does so for a leader's data.
     pub fn data_given_up(&mut self, n: usize, why: &str, has_replacement: bool) {
-        let has_doubts = has_replacement && self.state.files[n].is_misled || self.ends_with_wrong_digest(n);
+        let files = &self.state.files[n];
+        // The tree is wrong, or a corrupted leader's digest in the log makes it look so.
+        let has_mismatch = files.is_diverged || self.ends_with_wrong_digest(n);
+        // A suspicion is enough only if a leader's data takes the place of the files.
+        let is_suspect = files.is_harmed || files.is_misled;
+        let has_reason = files.may_fail_to_load() || has_mismatch || (is_suspect && has_replacement);
+
         let files = &mut self.state.files[n];
-        // A Java server leaves no marker of an incomplete SNAP sync, so the digests of its fuzzy range look wrong.
-        let looks_damaged = files.has_leftovers
-            && !files.is_whole_at(files.transactions.last().map_or(Zxid::ZERO, |it| it.0).min(files.durable));
-        // An interrupted SNAP sync renames the newest logs first, so a damaged older one may now be the last.
-        let is_damaged = files.is_damaged || files.has_old_damage && files.installing.is_some();
-        let may_differ = files.is_diverged || has_doubts || files.is_harmed && has_replacement;
-        let is_intact = !is_damaged && !may_differ && !looks_damaged;
-        files.suffer();
-        (files.is_lost, files.is_damaged, files.accepted_epoch, files.current_epoch) = (true, true, -1, -1);
+        files.record_accident();
+        files.forget_epochs();
+        files.is_lost = true;
+        files.is_damaged = true;
+
         self.note(n, "gives up its files", 0, 0);
-        if is_intact {
+        if !has_reason {
             self.fail(n, format_args!("H2: gives up its files, which are intact: {why}"));
         }
     }
 
-    /// A server builds its tree again only if a tree was corrupted (H2). The repair must not hide a bug.
+    /// A member rebuilds its tree. That is allowed only if its own tree or another member's was corrupted (H2).
     pub fn rebuilds(&mut self, p: &Process) {
         self.note(p.n, "rebuilds its tree", 0, 0);
         if !p.has_flipped_bit && !self.state.may_doubt[p.n] {
@@ -145,23 +253,7 @@ impl Check<'_> {
         }
     }
 
-    /// What a member records as committed is committed (H3).
-    pub fn committed_marker(&mut self, n: usize, zxid: Zxid) {
-        if !self.history.is_committed(zxid) && zxid != Zxid::ZERO && !self.nodes[n].is_misconfigured {
-            self.fail(n, format_args!("H3: records {zxid} as committed"));
-        }
-    }
-
-    /// A member serves, and is not waiting for its disk.
-    pub(super) fn healed(&mut self, p: &Process) {
-        let files = &mut self.state.files[p.n];
-        files.is_disguised = false;
-        if std::mem::take(&mut files.is_harmed) {
-            self.reach(Situation::Healed);
-        }
-    }
-
-    /// A pass of the scrubber has found damage (H2).
+    /// The scrubber of member `n` reports damage, which must be real (H2).
     pub fn damage_found(&mut self, n: usize, what: &dyn std::fmt::Debug) {
         let files = &self.state.files[n];
         if !files.is_damaged && !files.has_old_damage && !files.has_leftovers {
@@ -169,35 +261,28 @@ impl Check<'_> {
         }
     }
 
-    /// A pass of the scrubber has begun after the last damage, and is over. A start must succeed from here on.
-    pub fn scrubbed(&mut self, n: usize) {
-        self.state.files[n].is_damaged = false;
+    /// Member `n` records `zxid` as committed, which must be true (H3).
+    pub fn committed_marker(&mut self, n: usize, zxid: Zxid) {
+        if !self.history.is_committed(zxid) && zxid != Zxid::ZERO && !self.nodes[n].is_misconfigured {
+            self.fail(n, format_args!("H3: records {zxid} as committed"));
+        }
     }
 
-    /// A learner whose tree differs stops serving in the step that shows it (H4). A leader cannot know.
+    /// A serving member has a corrupted tree. A learner must stop serving in the step that shows the mismatch (H4).
     pub(super) fn diverged(&mut self, p: &mut Process) {
         let zxid = p.tree().zxid();
         let differs = self.history.digest_at(zxid).is_some_and(|digest| digest != p.tree().digest());
+        // A leader has no digest to compare with. A learner has one in a transaction that follows its sync.
         let can_know = p.status.mode.forwards() && self.history.has_digest(zxid) && zxid > p.role.synced;
-        if differs && can_know && std::mem::replace(&mut p.role.has_seen_mismatch, true) {
-            self.fail(p.n, "H4: serves on after a digest mismatch");
+        if !differs || !can_know {
+            return;
         }
-    }
 
-    /// A leader is about to enter `epoch`. Every quorum has a present member that evidently lacks nothing, unless
-    /// all voters are present (H1). Its own has none that may have accepted the epoch from another leader (I1).
-    pub(super) fn counted(&mut self, p: &Process, epoch: i64) {
-        let Some(voters) = p.active().map(Voters::of) else { return };
-        let (mut present, mut countable) = (p.role.present, p.role.countable);
-        present.insert(p.n);
-        if !self.state.files[p.n].must_not_count() {
-            countable.insert(p.n);
-        }
-        let holds = voters.ids().all(|id| present.has(id)) || !voters.is_quorum(|id| !countable.has(id));
-        if self.plan.oracle.is_none() {
-            let is_first = voters.is_quorum(|id| id == p.id() || p.role.promised.has(id));
-            self.rule(p.n, is_first, format_args!("I1: counts a member that had accepted epoch {epoch} before"));
-            self.rule(p.n, holds, format_args!("H1: counts a member that has lost data for epoch {epoch}"));
+        // The first step with a mismatch is the one that shows it. There must be no second.
+        let has_served_on = p.role.has_seen_mismatch;
+        p.role.has_seen_mismatch = true;
+        if has_served_on {
+            self.fail(p.n, "H4: serves on after a digest mismatch");
         }
     }
 }
