@@ -101,9 +101,11 @@ spec:
             - {name: ZOO_AUTOPURGE_PURGEINTERVAL, value: "1"}
             - {name: ZOO_4LW_COMMANDS_WHITELIST, value: "srvr,mntr,ruok"}
             # quorumListenOnAllIPs: a pod's own DNS name may not resolve yet when the server binds its ports.
+            # memoryBudgetInMb: 70 % of the memory limit below. Change both together.
             - name: ZOO_CFG_EXTRA
               value: >-
                 quorumListenOnAllIPs=true
+                memoryBudgetInMb=1433
                 metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
                 metricsProvider.httpPort=7000
             - {name: OXKEEPER_LOG_FORMAT, value: json}

@@ -55,3 +55,5 @@ assert f"zookeeper:x:{pod['runAsUser']}:{pod['runAsGroup']}:" in image
 assert container["securityContext"]["readOnlyRootFilesystem"]
 mounts = {mount["mountPath"] for mount in container["volumeMounts"]}
 assert {"/conf", "/data", "/datalog", "/tmp"} <= mounts, mounts
+limit_mb = int(container["resources"]["limits"]["memory"].removesuffix("Gi")) * 1024
+assert f"memoryBudgetInMb={limit_mb * 70 // 100}" in environment["ZOO_CFG_EXTRA"].split()
