@@ -183,7 +183,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}: no backup has been verified for more than two hours"
-          description: "Read `journalctl -u oxkeeper-backup`, or the log of the chart's backup job. This rule assumes hourly backups."
+          description: "Read `journalctl -u oxkeeper-backup`, or /data/backup.log in the chart's pod 0. This rule assumes hourly backups."
           runbook: "docs/backup-restore.md#back-up-on-a-schedule"
       - alert: OxkeeperDamagedFile
         expr: increase(oxkeeper_scrub_damaged_files_total[1h]) > 0

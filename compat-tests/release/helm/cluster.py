@@ -7,7 +7,9 @@ manifest. A hosts file stands for DNS and for the Services. The caller must be a
 from __future__ import annotations
 
 import base64
+import copy
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -26,15 +28,27 @@ SERVICE = f"{NAME}.default.svc.cluster.local"
 HEADLESS = f"{NAME}-headless.default.svc.cluster.local"
 WAIT_SECONDS_MAX = 120
 HOSTS_BYTES = 4096
+SIGTERM_EXIT_CODE = 143
 Manifest = dict[str, Any]
 
 
 @dataclass
 class Pod:
     name: str
+    # The controller's template, and a copy with this pod's fields filled in.
+    revision: Manifest
     template: Manifest
     address: str
     process: subprocess.Popen[bytes]
+    # The directory of each volume that has the entries of a ConfigMap or a Secret.
+    projections: list[tuple[Path, Manifest]]
+    command: list[str]
+
+
+class HookFailed(AssertionError):
+    def __init__(self, name: str, log: str) -> None:
+        super().__init__(f"{name} has failed: {log}")
+        self.log = log
 
 
 def ip(*commands: str, namespace: str | None = None) -> None:
@@ -48,6 +62,9 @@ class Cluster:
         self.ready: set[int] = set()
         self.config_maps: dict[str, dict[str, bytes]] = {}
         self.stateful_set: Manifest = {}
+        self.cron_job: Manifest = {}
+        # The ordinals of the pods that cannot start.
+        self.down: set[int] = set()
         self.started = 0
         self.hosts = work / "hosts"
         (work / "root").mkdir(parents=True)
@@ -55,12 +72,21 @@ class Cluster:
         subprocess.run(["mount", "--bind", self.hosts, "/etc/hosts"], check=True)
         ip(f"link add switch{network} up type bridge", f"address add 10.{network}.0.1/24 dev switch{network}")
 
-    def helm_upgrade(self, *values: str) -> None:
-        """`helm upgrade --install --wait`: the pre hooks, the resources, readiness, and the post hooks."""
-        settings = [word for value in values for word in ("--set", value)]
-        manifests = list(yaml.safe_load_all(subprocess.check_output([self.helm, "template", "zk", CHART, *settings])))
+    def helm_upgrade(self, *values: str, chart: Path = CHART, wait: bool = True) -> None:
+        """`helm upgrade --install [--wait]`: the pre hooks, the resources, readiness, and the post hooks."""
+        manifests = self.render(*values, chart=chart)
         action = "upgrade" if self.stateful_set else "install"
         self._run_hooks(manifests, f"pre-{action}")
+        self.apply(manifests)
+        if wait:
+            self.reconcile()
+        self._run_hooks(manifests, f"post-{action}")
+
+    def render(self, *values: str, chart: Path = CHART) -> list[Manifest]:
+        settings = [word for value in values for word in ("--set", value)]
+        return list(yaml.load_all(subprocess.check_output([self.helm, "template", "zk", chart, *settings]), yaml.CSafeLoader))
+
+    def apply(self, manifests: list[Manifest]) -> None:
         for manifest in manifests:
             name = manifest["metadata"]["name"]
             if manifest["kind"] == "ConfigMap":
@@ -70,8 +96,15 @@ class Cluster:
                 self.secrets.setdefault(name, {key: base64.b64decode(text) for key, text in manifest["data"].items()})
             elif manifest["kind"] == "StatefulSet":
                 self.stateful_set = manifest["spec"]
-        self.reconcile()
-        self._run_hooks(manifests, f"post-{action}")
+            elif manifest["kind"] == "CronJob":
+                self.cron_job = manifest["spec"]["jobTemplate"]["spec"]["template"]
+
+    def uninstall(self) -> None:
+        """Also deletes the members' claims."""
+        self.delete(*self.pods)
+        self.stateful_set, self.config_maps = {}, {}
+        for claim in self.work.glob(f"data-{NAME}-*"):
+            shutil.rmtree(claim)
 
     def reconcile(self) -> None:
         """The StatefulSet controller: it deletes and creates pods in parallel, and replaces outdated ones one at a time."""
@@ -79,9 +112,28 @@ class Cluster:
         self.delete(*(set(self.pods) - set(ordinals)))
         self.wait("all pods are ready", lambda: self.ready == set(ordinals))
         for ordinal in reversed(ordinals):
-            if self.pods[ordinal].template != self.stateful_set["template"]:
+            if self.pods[ordinal].revision != self.stateful_set["template"]:
                 self.delete(ordinal)
                 self.wait(f"pod {ordinal} is ready again", lambda: self.ready == set(ordinals))
+
+    def roll(self) -> None:
+        """`kubectl rollout restart`"""
+        for pod in self.pods.values():
+            pod.revision = {}
+        self.reconcile()
+
+    def execute(self, ordinal: int, *words: str) -> subprocess.CompletedProcess[str]:
+        """`kubectl exec`: the command has the variables of the manifest, but not those that the start script exports."""
+        pod = self.pods[ordinal]
+        enter = [shutil.which("nsenter") or "nsenter", f"--target={pod.process.pid}", "-m", "-n", "-u", "-r", "-w", "-S1000", "-G1000"]
+        return subprocess.run([*enter, *words], env=self._environment(pod.template), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, text=True, timeout=WAIT_SECONDS_MAX, check=False)
+
+    def run_job(self, name: str, template: Manifest) -> int:
+        (self.work / f"{name}.log").write_text("")
+        pod = self._start(name, template)
+        self.wait(f"{name} has ended", lambda: pod.process.poll() is not None)
+        return pod.process.returncode
 
     def delete(self, *ordinals: int) -> None:
         pods = [self.pods.pop(ordinal) for ordinal in ordinals]
@@ -95,16 +147,25 @@ class Cluster:
     def wait(self, what: str, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + WAIT_SECONDS_MAX
         while True:
-            for ordinal in set(range(self.stateful_set["replicas"])) - set(self.pods):
+            for ordinal in set(range(self.stateful_set.get("replicas", 0))) - set(self.pods) - self.down:
                 self.pods[ordinal] = self._start(f"{NAME}-{ordinal}", self.stateful_set["template"])
             for pod in self.pods.values():
-                assert pod.process.poll() is None, f"{pod.name} has exited with code {pod.process.returncode}"
+                self._supervise(pod)
             self.ready = {ordinal for ordinal, pod in self.pods.items() if self._is_ready(pod)}
             self._publish()
             if condition():
                 return
             assert time.monotonic() < deadline, f"timed out until {what}"
             time.sleep(0.3)
+
+    def _supervise(self, pod: Pod) -> None:
+        """The kubelet updates the volumes, and restarts the container. Only a restore may have ended it."""
+        for directory, volume in pod.projections:
+            self._project(directory, volume)
+        if pod.process.poll() is not None:
+            is_restoring = self.config_maps[NAME].get("restore")
+            assert is_restoring and pod.process.returncode == SIGTERM_EXIT_CODE, f"{pod.name} has exited with code {pod.process.returncode}"
+            pod.process = self._run(pod.name, pod.command, pod.template)
 
     def _is_ready(self, pod: Pod) -> bool:
         container = pod.template["spec"]["containers"][0]
@@ -127,34 +188,61 @@ class Cluster:
     def _run_hooks(self, manifests: list[Manifest], hook: str) -> None:
         for job in manifests:
             if hook in job["metadata"].get("annotations", {}).get("helm.sh/hook", "").split(","):
-                pod = self._start(job["metadata"]["name"], job["spec"]["template"])
-                self.wait(f"{pod.name} has ended", lambda pod=pod: pod.process.poll() is not None)
-                assert pod.process.returncode == 0, f"{pod.name} has failed"
+                name = job["metadata"]["name"]
+                if self.run_job(name, job["spec"]["template"]) != 0:
+                    raise HookFailed(name, (self.work / f"{name}.log").read_text())
 
-    def _start(self, name: str, template: Manifest) -> Pod:
+    def _start(self, name: str, revision: Manifest) -> Pod:
         self.started += 1
         namespace, address = f"pod{self.network}-{self.started}", f"10.{self.network}.0.{self.started + 1}"
         ip(f"netns add {namespace}", f"link add {namespace} up master switch{self.network} type veth peer name eth0 netns {namespace}")
         ip("link set lo up", "link set eth0 up", f"address add {address}/24 dev eth0", namespace=namespace)
+
+        template = copy.deepcopy(revision)
         container = template["spec"]["containers"][0]
+        for variable in container["env"]:
+            if variable.get("valueFrom") == {"fieldRef": {"fieldPath": "metadata.name"}}:
+                del variable["valueFrom"]
+                variable["value"] = name
+
         volumes = {volume["name"]: volume for volume in template["spec"]["volumes"]}
-        mounts = [f"{self.oxkeeper}:/oxkeeper/bin/oxkeeper"]
+        mounts, projections = [f"{self.oxkeeper}:/oxkeeper/bin/oxkeeper"], []
         for mount in container["volumeMounts"]:
-            # A volume that the template does not declare is a claim, which outlives the pod.
-            volume = volumes.get(mount["name"])
-            directory = self.work / f"{mount['name']}-{namespace if volume else name}"
+            # A volume that the template does not declare is a claim of the StatefulSet. A claim outlives the pod.
+            volume = volumes.get(mount["name"], {"persistentVolumeClaim": {"claimName": f"{mount['name']}-{name}"}})
+            directory = self.work / volume.get("persistentVolumeClaim", {}).get("claimName", f"{mount['name']}-{namespace}")
             directory.mkdir(exist_ok=True)
             os.chown(directory, 1000, 1000)
-            for file, content in self._files(volume or {}).items():
-                (directory / file).write_bytes(content)
+            if volume.keys() & {"secret", "configMap"}:
+                self._project(directory, volume)
+                projections.append((directory, volume))
             mounts.append(f"{directory}:{mount['mountPath']}")
-        environment = {variable["name"]: self._value(variable, container) for variable in container["env"]}
-        environment["PATH"] = "/oxkeeper/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
         command = [shutil.which("nsenter") or "nsenter", f"--net=/run/netns/{namespace}", "unshare", "--mount", "--uts"]
         command += [str(HERE / "container"), str(self.work / "root"), name, *mounts, "--", *container["command"]]
+        return Pod(name, revision, template, address, self._run(name, command, template), projections, command)
+
+    def _run(self, name: str, command: list[str], template: Manifest) -> subprocess.Popen[bytes]:
         with (self.work / f"{name}.log").open("a") as log:
-            process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        return Pod(name, template, address, process)
+            return subprocess.Popen(command, env=self._environment(template), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def _environment(self, template: Manifest) -> dict[str, str]:
+        container = template["spec"]["containers"][0]
+        image = {"PATH": "/oxkeeper/bin:/usr/sbin:/usr/bin:/sbin:/bin", "ZOOCFGDIR": "/conf"}
+        return image | {variable["name"]: self._value(variable, container) for variable in container["env"]}
+
+    def _project(self, directory: Path, volume: Manifest) -> None:
+        files = self._files(volume)
+        for name, content in files.items():
+            if not (directory / name).exists() or (directory / name).read_bytes() != content:
+                new = directory / "..new"
+                new.write_bytes(content)
+                new.chmod(volume.get("secret", {}).get("defaultMode", 0o644))
+                os.chown(new, 0, 1000)
+                new.rename(directory / name)
+        for file in directory.iterdir():
+            if file.name not in files:
+                file.unlink()
 
     def _files(self, volume: Manifest) -> dict[str, bytes]:
         if secret := volume.get("secret"):
@@ -173,4 +261,6 @@ class Cluster:
         if "resourceFieldRef" in source:
             limit = container["resources"]["limits"]["memory"]
             return str(int(limit[:-2]) * {"Mi": 1, "Gi": 1024}[limit[-2:]])
-        return variable["value"]
+
+        earlier = {one["name"]: one for one in container["env"][: container["env"].index(variable)]}
+        return re.sub(r"\$\((\w+)\)", lambda found: self._value(earlier[found[1]], container) if found[1] in earlier else found[0], variable["value"])

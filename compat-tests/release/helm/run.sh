@@ -1,15 +1,19 @@
 #!/usr/bin/env bash
-# The Helm chart: `helm lint`, the Kubernetes schemas, and a replay of its start, roll and scale orders with real
-# processes. The replay needs root.
-# scenario: needs=oxkeeper,ip,openssl minutes=8 slow="downloads Helm, and replays rolls and resizes with real servers"
+# run.sh [quick | replay [plain|tls]... | operations [SCENARIO]...]: the Helm chart's lint, its manifests and their schemas, and its
+# scripts with real processes on a model of a cluster. The model needs root.
+# scenario: name=helm-quick args=quick needs=oxkeeper,ip,openssl
+# scenario: needs=oxkeeper,ip,openssl minutes=15 slow="replays rolls, resizes and restores with real servers"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
-begin helm 1200
+begin helm 2400
 cd "$ROOT" || exit 1
 # shellcheck source=/dev/null
 . scripts/tools.sh
 CHART=docker/helm/oxkeeper
-HELM="$(helm_program)" || give_up "there is no helm"
+if ! HELM="$(helm_program)"; then
+    skip helm "needs Helm, or micromamba to install it"
+    exit
+fi
 VENV="$(kubernetes_validate)" || give_up "cannot install kubernetes-validate"
 
 # check NAME COMMAND...
@@ -19,16 +23,20 @@ check() {
 is_valid() {
     "$HELM" template zk $CHART "$@" >"$WORK/rendered.yaml" && "$VENV/bin/python" "$VENV/bin/kubernetes-validate" --strict "$WORK/rendered.yaml"
 }
-is_refused() { "$HELM" template zk $CHART --set "$1" 2>&1 | grep 'specifications of the schema'; }
+OPTIONS=tls.secretName=tls,tls.quorumSecretName=quorum,session.secretName=session,networkPolicy.enabled=true
 
-check lint "$HELM" lint --strict $CHART --set tls.secretName=tls,serviceMonitor.enabled=true
-check schemas is_valid
-check schemas-tls is_valid --set tls.secretName=tls,replicas=5,persistence.storageClass=fast,superUser.secretName=own
-check schemas-options is_valid --set backup.claimName=b,arbitraryUid=true,priorityClassName=p,serviceAccountName=s,podAnnotations.a=b \
-    --set 'podSecurityContext.fsGroup=1000680000,extraVolumes[0].name=x,extraVolumeMounts[0].name=x,extraVolumeMounts[0].mountPath=/x'
-check two-replicas is_refused replicas=2
-check no-memory-limit is_refused resources.limits=null
-check own-data-dir is_refused config.dataDir=/tmp
+mkdir "$WORK/released-chart"
+git archive 6d852738:$CHART | tar -x -C "$WORK/released-chart" || skip helm/released "needs the Git history"
+
+check lint "$HELM" lint --strict $CHART --set $OPTIONS,serviceMonitor.enabled=true
+verdicts helm "$VENV/bin/python" -B "$COMPAT/release/helm/rendered.py" "$HELM" "$WORK"
+if [ $# = 0 ]; then
+    check schemas is_valid
+    check schemas-tls is_valid --set $OPTIONS,replicas=5,persistence.storageClass=fast,superUser.secretName=own
+    check schemas-options is_valid --set backup.claimName=b,arbitraryUid=true,priorityClassName=p,serviceAccountName=s,podAnnotations.a=b \
+        --set 'podSecurityContext.fsGroup=1000680000,extraVolumes[0].name=x,extraVolumeMounts[0].name=x,extraVolumeMounts[0].mountPath=/x'
+    check schemas-restore is_valid --set backup.claimName=b,restore.backup=latest,restore.until=0x1f
+fi
 
 # hook_says yes|no LINES: whether the preStop hook lets a member stop, if both other voters answer like a server with
 # these lines in its zoo.cfg.
@@ -58,5 +66,15 @@ if [ "$(id -u)" != 0 ] || ! unshare --mount --net --pid --fork true; then
     skip helm/replay "needs root and namespaces"
     exit
 fi
-verdicts helm unshare --mount --net --pid --fork --kill-child --mount-proc \
-    "$VENV/bin/python" "$COMPAT/release/helm/replay.py" "$HELM" "$(realpath "${SERVER_CMD%% *}")" "$WORK" "$@"
+
+# on_model SCRIPT ARGUMENT...
+on_model() {
+    mkdir "$WORK/$1" && ln -s ../released-chart "$WORK/$1"
+    verdicts helm unshare --mount --net --pid --fork --kill-child --mount-proc \
+        "$VENV/bin/python" -B "$COMPAT/release/helm/$1.py" "$HELM" "$(realpath "${SERVER_CMD%% *}")" "$WORK/$1" "${@:2}"
+}
+case "${1:-}" in
+    "") on_model replay; on_model operations ;;
+    quick) on_model operations quick ;;
+    *) on_model "$@" ;;
+esac

@@ -39,6 +39,24 @@ tls:
   trustSecretName: ""
   # Whether clients must present a certificate: need, want or none.
   clientAuth: need
+  # A Secret with the same entries, for TLS between the members. Its CA must sign no client's certificate. Without it, the
+  # members trust the clients' CA. On a running release, follow "Separate trust for members" in docs/kubernetes.md.
+  quorumSecretName: ""
+
+session:
+  # A Secret whose entry `session.secret` keeps a client from computing the password of another session. On a running
+  # release, follow "Session secret" in docs/kubernetes.md, or clients lose their sessions.
+  secretName: ""
+
+networkPolicy:
+  # Admits only members to the quorum, election and admin ports.
+  enabled: false
+  # Who else than the release's pods may reach the client port and the metrics port, as entries of a rule's `from`.
+  # An empty list admits everyone.
+  clientPeers: []
+  metricsPeers: []
+  # More ingress rules, for the admin port or for ports that you add.
+  extraIngress: []
 
 superUser:
   # A Secret whose entry `password` is that of the digest user `super`, which resizes the ensemble. By default the chart
@@ -53,8 +71,16 @@ backup:
   keep: 24
   # A run that takes longer is stopped.
   deadlineSeconds: 7200
-  # The default is that of the members. A backup needs memory for up to two trees.
+  # Also for a restore. The default is that of the members. A backup needs memory for up to two trees.
   resources: {}
+
+# Follow "Restore" in docs/kubernetes.md. NO MEMBER SERVES while restore.backup is set, so keep it out of your values file.
+restore:
+  # `latest` or `backup-TIME`, on the volume of backup.claimName. For the backups of another release, put its directory
+  # first, as in `old-oxkeeper/latest`. `/data` stands for the snapshots and logs of pod 0.
+  backup: ""
+  # The end of the restored history: a time such as "2026-11-22T08:50:20Z", or a zxid such as "0x10000000a".
+  until: ""
 
 serviceMonitor:
   # Needs the Prometheus Operator.

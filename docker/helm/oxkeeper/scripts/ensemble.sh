@@ -3,28 +3,57 @@
 # so every new variable or mount must be optional.
 
 export OXKEEPER_AUTH="digest:super:${SUPER_PASSWORD:-}"
-KEY_STORE=/tls/keystore.pem TRUST_STORE=/tls/truststore.pem
-[ -e $KEY_STORE ] || KEY_STORE=/conf/keystore.pem
+KEY_STORE=/conf/keystore.pem TRUST_STORE=/tls/truststore.pem
 [ ! -d /trust ] || TRUST_STORE=/trust/truststore.pem
+QUORUM_KEY_STORE=$KEY_STORE QUORUM_TRUST_STORE=$TRUST_STORE
+[ ! -d /quorum-tls ] || QUORUM_KEY_STORE=/conf/quorum-keystore.pem QUORUM_TRUST_STORE=/quorum-tls/truststore.pem
+LOG_LINES_MAX=500
 
 die() {
     echo "$*" >&2
     exit 1
 }
 
-# combine_key_store: a kubernetes.io/tls Secret has the key and the certificate apart, and a key store is one file.
-combine_key_store() {
+# logged FILE COMMAND...: also appends the output to FILE, which outlives the job's pod. A full volume fails only that copy.
+logged() {
+    local file="$1" code=0
+    note() { echo "$(date -u +%FT%TZ) $*" | tee -a "$file" || true; }
+    if [ -e "$file" ]; then tail -n $LOG_LINES_MAX "$file" >"$file.tmp" && mv "$file.tmp" "$file"; fi
+
+    note started
+    trap 'note "stopped: the job was deleted or evicted, or has reached its deadline"; exit 143' TERM
+    (set -o pipefail && "${@:2}" 2>&1 | { tee -a "$file" || true; }) &
+    wait $! || code=$?
+    note "ended with exit code $code"
+    return $code
+}
+
+# provide_key_store MOUNT FILE: a kubernetes.io/tls Secret has the key and the certificate apart, and a key store is one file.
+provide_key_store() {
     local pem
-    pem="$(cat /tls/tls.key && echo && cat /tls/tls.crt)" || return
-    [ -e $KEY_STORE ] && [ "$pem" = "$(<$KEY_STORE)" ] && return
-    (umask 077 && echo "$pem" >$KEY_STORE.tmp) && mv $KEY_STORE.tmp $KEY_STORE
+    if [ -e "$1/keystore.pem" ]; then
+        [ -L "$2" ] || ln -sf "$1/keystore.pem" "$2"
+        return
+    fi
+
+    pem="$(cat "$1/tls.key" && echo && cat "$1/tls.crt")" || return
+    [ -e "$2" ] && [ "$pem" = "$(<"$2")" ] && return
+    (umask 077 && echo "$pem" >"$2.tmp") && mv "$2.tmp" "$2"
 }
 
 prepare_tls() {
+    local no_key="is missing, or has neither tls.key and tls.crt nor the entry that tls.keyStore names"
     [ -d /tls ] || return 0
-    [ -e /tls/keystore.pem ] || combine_key_store ||
-        die "the Secret of tls.secretName is missing, or has neither tls.key and tls.crt nor the entry that tls.keyStore names"
+    provide_key_store /tls $KEY_STORE || die "the Secret of tls.secretName $no_key"
     [ -s $TRUST_STORE ] || die "no CA certificate: add the entry that tls.trustStore names to the Secret, or set tls.trustSecretName"
+
+    [ -d /quorum-tls ] || return 0
+    provide_key_store /quorum-tls $QUORUM_KEY_STORE || die "the Secret of tls.quorumSecretName $no_key"
+    [ -s $QUORUM_TRUST_STORE ] || die "no CA certificate: add the entry that tls.trustStore names to the Secret of tls.quorumSecretName"
+}
+
+require_session_secret() {
+    [ ! -d /session ] || [ -s /session/session.secret ] || die "the Secret of session.secretName is missing, or has no entry session.secret"
 }
 
 # host ID: the pod with the ordinal ID - 1.
@@ -38,6 +67,8 @@ server_line() {
     [ ! -d /tls ] || client=""
     echo "server.$1=$(host "$1"):2888:3888:participant$client"
 }
+
+founders() { server_line 1 && server_line 2 && server_line 3; }
 
 # client_flags: the value of CLIENT_JVMFLAGS.
 client_flags() {

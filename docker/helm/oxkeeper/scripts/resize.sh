@@ -12,6 +12,8 @@ SECONDS_MAX="${RESIZE_SECONDS_MAX:-270}"
 
 # Argo CD runs pre-upgrade hooks before the first installation too. /chart belongs to the installed release.
 [ "$step" = grow ] || [ -e /chart/zoo.cfg ] || exit 0
+# During a restore, no member serves.
+[ "$step" = grow ] || [ ! -s /chart/restore ] || exit 0
 
 restarts_pods() { [ -n "$revision" ] && [ "$revision" != "$(cat /chart/revision 2>/dev/null)" ]; }
 
@@ -74,7 +76,17 @@ next_change() {
     done
 }
 
+# check_session_secret: a member that knew only the new secret would expire every session that reconnects to it.
+check_session_secret() {
+    require_session_secret
+    [ -d /session ] && [ ! -s /chart/session-secret ] && restarts_pods || return 0
+    [ "$(sed 's/#.*//; s/[[:space:]]//g' /session/session.secret | grep -m 1 .)" = zookeeper ] ||
+        die "clients would lose their sessions: to turn the session secret on, begin with the word zookeeper as its first line." \
+            "See 'Session secret' in docs/kubernetes.md"
+}
+
 prepare_tls
+[ "$step" = grow ] || check_session_secret
 until next_change; do
     [ "$SECONDS" -le "$SECONDS_MAX" ] || die "gave up after $SECONDS s of $doing. Check the pods, and run the upgrade again." \
         "If the upgrade is the repair, keep replicas as it is and set restartWithoutQuorum=true"

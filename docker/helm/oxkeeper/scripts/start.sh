@@ -5,19 +5,34 @@ set -euo pipefail
 # shellcheck source=/dev/null
 . /chart/ensemble.sh
 # shellcheck source=/dev/null
+. /chart/placeholder.sh
+# shellcheck source=/dev/null
 . /chart/found.sh
+# shellcheck source=/dev/null
+. /chart/hold.sh
 id="$(own_id)"
+trap 'stop_placeholder; exit 143' TERM
 prepare_tls
-[ -e /data/myid ] || { echo "$id" >/data/myid.tmp && sync /data/myid.tmp && mv /data/myid.tmp /data/myid; }
+require_session_secret
+[ -e /data/myid ] || record /data/myid "$id"$'\n'
 
-has_data() { compgen -G '/data/version-2/snapshot.*' || compgen -G '/data/version-2/log.*'; }
+if [ -d /tls ]; then
+    # The server reloads a key store when a renewed certificate changes it.
+    while sleep 10 && kill -0 $$ 2>/dev/null; do (prepare_tls) || true; done &
+fi
+
+hold_for_restore
+stop_for_restore &
+finish_restore
+
 has_synced() { grep -qs '[1-9]' /data/version-2/currentEpoch; }
+if has_data && has_synced; then rm -f "$CLEARED_FILE"; fi
 
 # The server list with which the empty volume started. It applies until the first sync.
 FIRST_SERVERS=/data/first-servers
-if has_synced || ! has_data >/dev/null; then rm -f $FIRST_SERVERS; fi
+if has_synced || ! has_data; then rm -f $FIRST_SERVERS; fi
 
-{ has_data || members; } >/dev/null 2>&1 || await_ensemble
+has_data || members >/dev/null 2>&1 || await_ensemble
 
 if servers="$(members 2>/dev/null)"; then
     # A volume of a removed member still holds the membership of its time.
@@ -30,20 +45,21 @@ elif [ -e $FIRST_SERVERS ]; then
     servers="$(<$FIRST_SERVERS)"
 else
     # If the ensemble has been resized, the membership in the data directory replaces this list.
-    servers="$(server_line 1; server_line 2; server_line 3)"
+    servers="$(founders)"
 fi
 grep -q "^server\.$id=" <<<"$servers" || servers+=$'\n'"$(server_line "$id")"
 
-if ! has_data >/dev/null; then
+if ! has_data; then
     echo "$servers" >$FIRST_SERVERS
     sync $FIRST_SERVERS /data
 fi
 
 tls_settings() {
     [ -d /tls ] || return 0
-    # The plain port is for `kubectl exec`.
+    # The plain port is for `kubectl port-forward`, and for tools in the pod that have no TLS.
     printf '%s\n' clientPort=2181 clientPortAddress=127.0.0.1 \
-        ssl{,.quorum}.keyStore.location="$KEY_STORE" ssl{,.quorum}.trustStore.location="$TRUST_STORE"
+        ssl.keyStore.location="$KEY_STORE" ssl.trustStore.location="$TRUST_STORE" \
+        ssl.quorum.keyStore.location="$QUORUM_KEY_STORE" ssl.quorum.trustStore.location="$QUORUM_TRUST_STORE"
 }
 
 hash="$(printf 'super:%s' "$SUPER_PASSWORD" | sha1sum | sed 's/ .*//; s/../\\x&/g')"
@@ -52,11 +68,8 @@ rm -f /conf/zoo.cfg*
 cat - /chart/zoo.cfg >/conf/zoo.cfg <<CFG
 $servers
 $(tls_settings)
+$([ ! -d /session ] || echo session.secretFile=/session/session.secret)
 DigestAuthenticationProvider.superDigest=super:$(printf %b "$hash" | base64)
 memoryBudgetInMb=$((MEMORY_LIMIT_MB * MEMORY_BUDGET_PERCENT / 100))
 CFG
-if [ -d /tls ] && [ ! -e /tls/keystore.pem ]; then
-    # The server reloads the key store when a renewed certificate changes it.
-    while sleep 10 && kill -0 $$ 2>/dev/null; do combine_key_store || true; done &
-fi
 exec oxkeeper server /conf/zoo.cfg

@@ -5,6 +5,8 @@ set -uo pipefail
 # shellcheck source=/dev/null
 . /chart/ensemble.sh
 id="$(own_id)"
+# A pod of an earlier chart may not have the key store in this place.
+prepare_tls
 
 is_needed() {
     local servers voters

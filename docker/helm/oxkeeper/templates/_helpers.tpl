@@ -1,4 +1,4 @@
-{{/* `helm upgrade --reuse-values` supplies no default for a value that chart 0.1.0 lacks, so the templates must. */}}
+{{/* `helm upgrade --reuse-values` supplies no default for a value that the installed chart lacks, so the templates must. */}}
 
 {{- define "oxkeeper.name" -}}
 {{- (contains "oxkeeper" .Release.Name) | ternary .Release.Name (printf "%s-oxkeeper" .Release.Name) | trunc 50 | trimSuffix "-" -}}
@@ -9,7 +9,7 @@ app.kubernetes.io/name: oxkeeper
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Selects the members, and not the pods of the resize jobs. */}}
+{{/* Selects the members, and not the pods of the jobs. */}}
 {{- define "oxkeeper.memberLabels" -}}
 {{ include "oxkeeper.labels" . }}
 app.kubernetes.io/component: member
@@ -52,8 +52,38 @@ annotations: {{ .Values.jobAnnotations | default dict | toJson }}
 {{- end }}
 
 {{/*
+For a job that mounts a member's volume. Kubernetes deletes no claim that a finished pod names, and does not start a member
+whose claim is being deleted. With retries, a failed pod would stay for as long as the next one waits for that member.
+*/}}
+{{- define "oxkeeper.shortLivedJob" -}}
+backoffLimit: 0
+ttlSecondsAfterFinished: 240
+{{- end }}
+
+{{/* Only pods on one node can share a ReadWriteOnce volume. */}}
+{{- define "oxkeeper.besidePod0" -}}
+affinity:
+  podAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution:
+      - topologyKey: kubernetes.io/hostname
+        labelSelector:
+          matchLabels: {statefulset.kubernetes.io/pod-name: {{ include "oxkeeper.name" . }}-0}
+{{- end }}
+
+{{/* The volume of the Secret .name, with a key, a certificate and the CAs. The scripts report a missing entry. */}}
+{{- define "oxkeeper.tlsSecret" -}}
+secretName: {{ quote .name }}
+optional: true
+items:
+  - {key: tls.key, path: tls.key}
+  - {key: tls.crt, path: tls.crt}
+  - {key: {{ .tls.keyStore | quote }}, path: keystore.pem}
+  - {key: {{ .tls.trustStore | quote }}, path: truststore.pem}
+{{- end }}
+
+{{/*
 What the members and the jobs have in common. Ends with the list of volumes. With .beforeInstall, the pod also starts
-before the release's ConfigMap and Secret exist.
+before the release's ConfigMap and Secret exist. With .hasMemberSecrets, it gets the Secrets that only members need.
 */}}
 {{- define "oxkeeper.pod" -}}
 automountServiceAccountToken: false
@@ -78,15 +108,22 @@ volumes:
   - {name: conf, emptyDir: {medium: Memory}}
   {{- if .Values.tls.secretName }}
   - name: tls
+    secret: {{- include "oxkeeper.tlsSecret" (dict "name" .Values.tls.secretName "tls" .Values.tls) | nindent 6 }}
+  {{- else if .Values.tls.quorumSecretName }}
+  {{- fail "tls.quorumSecretName needs tls.secretName" }}
+  {{- end }}
+  {{- if and .hasMemberSecrets .Values.tls.quorumSecretName }}
+  - name: quorum-tls
+    secret: {{- include "oxkeeper.tlsSecret" (dict "name" .Values.tls.quorumSecretName "tls" .Values.tls) | nindent 6 }}
+  {{- end }}
+  {{- if and .hasMemberSecrets (.Values.session).secretName }}
+  - name: session-secret
     secret:
-      secretName: {{ .Values.tls.secretName | quote }}
-      # The scripts report a missing entry.
+      secretName: {{ .Values.session.secretName | quote }}
       optional: true
-      items:
-        - {key: tls.key, path: tls.key}
-        - {key: tls.crt, path: tls.crt}
-        - {key: {{ .Values.tls.keyStore | quote }}, path: keystore.pem}
-        - {key: {{ .Values.tls.trustStore | quote }}, path: truststore.pem}
+      # Mode 0440. The server warns about a file that all users can read.
+      defaultMode: 288
+      items: [{key: session.secret, path: session.secret}]
   {{- end }}
   {{- with .Values.tls.trustSecretName }}
   - name: trust
@@ -118,8 +155,12 @@ env:
       resourceFieldRef: {resource: limits.memory, divisor: 1Mi}
   - {name: MEMORY_BUDGET_PERCENT, value: {{ .Values.memoryBudgetPercent | quote }}}
   - {name: OXKEEPER_LOG_FORMAT, value: json}
+  {{- if .isMember }}
+  {{- include "oxkeeper.memberEnv" . | trim | nindent 2 }}
+  {{- else }}
   {{- range .Values.env }}
   - {{ toJson . }}
+  {{- end }}
   {{- end }}
 volumeMounts:
   - {name: chart, mountPath: /chart}
@@ -129,6 +170,12 @@ volumeMounts:
   {{- end }}
   {{- if .Values.tls.trustSecretName }}
   - {name: trust, mountPath: /trust}
+  {{- end }}
+  {{- if and .hasMemberSecrets .Values.tls.quorumSecretName }}
+  - {name: quorum-tls, mountPath: /quorum-tls}
+  {{- end }}
+  {{- if and .hasMemberSecrets (.Values.session).secretName }}
+  - {name: session-secret, mountPath: /session}
   {{- end }}
   {{- range .Values.extraVolumeMounts }}
   - {{ toJson . }}

@@ -1,5 +1,6 @@
 {{/* The pod template of the members. A change of it restarts them. */}}
 {{- define "oxkeeper.member" -}}
+{{- $member := dict "Values" .Values "Release" .Release "hasMemberSecrets" true "isMember" true -}}
 metadata:
   labels: {{ merge (include "oxkeeper.memberLabels" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
   annotations:
@@ -7,7 +8,7 @@ metadata:
     {{- with .Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 300 }}
-  {{- include "oxkeeper.pod" . | nindent 2 }}
+  {{- include "oxkeeper.pod" $member | nindent 2 }}
   {{- if .Values.affinity }}
   affinity: {{ toJson .Values.affinity }}
   {{- else }}
@@ -34,7 +35,7 @@ spec:
     - name: oxkeeper
       command: [bash, /chart/start.sh]
       lifecycle: {preStop: {exec: {command: [bash, /chart/stop.sh]}}}
-      {{- include "oxkeeper.container" . | nindent 6 }}
+      {{- include "oxkeeper.container" $member | nindent 6 }}
         - {name: data, mountPath: /data}
       resources: {{ toJson .Values.resources }}
       ports:
@@ -47,4 +48,35 @@ spec:
       startupProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 60}
       livenessProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
       readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 3}
+{{- end }}
+
+{{/* The user's variables, and those with which a command under `kubectl exec` reaches all members as the super user. */}}
+{{- define "oxkeeper.memberEnv" -}}
+{{- $isTls := .Values.tls.secretName }}
+{{- $given := dict }}
+- {name: ENSEMBLE_POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+{{- range .Values.env }}
+{{- $_ := set $given .name true }}
+{{- if and $isTls (eq .name "CLIENT_JVMFLAGS") }}
+- {{ set (deepCopy .) "name" "OWN_CLIENT_JVMFLAGS" | toJson }}
+{{- else }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- if not $given.OXKEEPER_AUTH }}
+- {name: OXKEEPER_AUTH, value: "digest:super:$(SUPER_PASSWORD)"}
+{{- end }}
+{{- if $isTls }}
+{{- if not $given.OXKEEPER_SERVER }}
+- {name: OXKEEPER_SERVER, value: "$(ENSEMBLE_POD).$(ENSEMBLE_NAME)-headless.$(ENSEMBLE_DOMAIN):2281"}
+{{- end }}
+- name: CLIENT_JVMFLAGS
+  value: >-
+    {{- if $given.CLIENT_JVMFLAGS }}
+    $(OWN_CLIENT_JVMFLAGS)
+    {{- end }}
+    -Dzookeeper.client.secure=true
+    -Dzookeeper.ssl.keyStore.location=/conf/keystore.pem
+    -Dzookeeper.ssl.trustStore.location={{ if .Values.tls.trustSecretName }}/trust{{ else }}/tls{{ end }}/truststore.pem
+{{- end }}
 {{- end }}

@@ -9,9 +9,11 @@ metadata:
 spec:
   schedule: {{ .Values.backup.schedule | default "@hourly" | quote }}
   concurrencyPolicy: Forbid
+  # The jobs of an earlier chart have no time limit.
+  successfulJobsHistoryLimit: 1
   jobTemplate:
     spec:
-      backoffLimit: 2
+      {{- include "oxkeeper.shortLivedJob" . | nindent 6 }}
       # A run that hangs would block all later ones.
       activeDeadlineSeconds: {{ .Values.backup.deadlineSeconds | default 7200 | int }}
       template:
@@ -21,13 +23,7 @@ spec:
           {{- include "oxkeeper.pod" . | nindent 10 }}
             - {name: data, persistentVolumeClaim: {claimName: data-{{ $name }}-0}}
             - {name: backup, persistentVolumeClaim: {claimName: {{ .Values.backup.claimName | quote }}}}
-          # Only pods on one node can share a ReadWriteOnce volume.
-          affinity:
-            podAffinity:
-              requiredDuringSchedulingIgnoredDuringExecution:
-                - topologyKey: kubernetes.io/hostname
-                  labelSelector:
-                    matchLabels: {statefulset.kubernetes.io/pod-name: {{ $name }}-0}
+          {{- include "oxkeeper.besidePod0" . | nindent 10 }}
           containers:
             - name: backup
               command: [bash, /chart/backup.sh, {{ .Values.backup.keep | default 24 | quote }}]

@@ -7,6 +7,9 @@ metadata:
 data:
   replicas: {{ .Values.replicas | quote }}
   revision: {{ include "oxkeeper.member" . | sha256sum | quote }}
+  # Never omitted: after a failed upgrade, Helm would not remove a key that only this upgrade had added.
+  restore: {{ (.Values.restore).backup | default "" | quote }}
+  session-secret: {{ (.Values.session).secretName | default "" | quote }}
   zoo.cfg: | {{- include "oxkeeper.config" . | nindent 4 }}
   {{- (.Files.Glob "scripts/*.sh").AsConfig | nindent 2 }}
 {{- if not .Values.superUser.secretName }}

@@ -1,9 +1,10 @@
 {{- /* Voters leave before their pods are deleted, and join after their pods have caught up. */ -}}
 {{- /* The script is inline, because before an upgrade the ConfigMap is that of the previous release, or absent. */ -}}
+{{- if not (.Values.restore).backup }}
 {{- $script := .Files.Get "scripts/resize.sh" | replace ". /chart/ensemble.sh" (.Files.Get "scripts/ensemble.sh") }}
 {{- $revision := .Values.restartWithoutQuorum | default false | ternary "" (include "oxkeeper.member" . | sha256sum) }}
 {{- range $step, $hooks := dict "shrink" "pre-upgrade,pre-rollback" "grow" "post-install,post-upgrade,post-rollback" }}
-{{- $job := dict "Values" $.Values "Release" $.Release "beforeInstall" (eq $step "shrink") }}
+{{- $job := dict "Values" $.Values "Release" $.Release "beforeInstall" (eq $step "shrink") "hasMemberSecrets" (eq $step "shrink") }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -25,4 +26,5 @@ spec:
           command: [bash, -c, {{ toJson $script }}, resize.sh, {{ $step }}, {{ $.Values.replicas | quote }}, {{ quote $revision }}]
           {{- include "oxkeeper.container" $job | nindent 10 }}
           resources: {requests: {cpu: 50m, memory: 32Mi}, limits: {memory: 128Mi}}
+{{- end }}
 {{- end }}
