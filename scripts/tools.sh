@@ -86,6 +86,12 @@ kubernetes_programs() {
     prefix="$(from_conda kubernetes-1.34 kubernetes-server=1.34 kubernetes-helm etcd prometheus)" && echo "$prefix/bin"
 }
 
+# kubernetes_node_programs: the directory with the kubelet, kube-proxy, kubectl and CoreDNS, from conda-forge.
+kubernetes_node_programs() {
+    local prefix
+    prefix="$(from_conda kubernetes-node-1.34 kubernetes-node=1.34 kubernetes-client=1.34 coredns)" && echo "$prefix/bin"
+}
+
 # compiled NAME VERSION: any other, compiled from its source, which takes minutes.
 compiled() {
     command -v "$1" && return

@@ -12,9 +12,8 @@ import threading
 import time
 import urllib.request
 
-SERVER = "https://127.0.0.1:6443"
-CONTROLLERS = "statefulset,job,cronjob,endpointslice,garbagecollector,serviceaccount,disruption"
-GROUPS = {"statefulsets": "apps", "jobs": "batch", "cronjobs": "batch", "poddisruptionbudgets": "policy", "endpointslices": "discovery.k8s.io"}
+CONTROLLERS = "statefulset,job,endpointslice,garbagecollector,serviceaccount,disruption"
+GROUPS = {"statefulsets": "apps", "jobs": "batch", "poddisruptionbudgets": "policy", "endpointslices": "discovery.k8s.io"}
 
 
 def wait(what, condition, seconds=300):
@@ -37,28 +36,33 @@ def path(namespace, resource, name=""):
 
 
 class ControlPlane:
-    def __init__(self, work):
+    def __init__(self, work, address="127.0.0.1", controllers=CONTROLLERS):
         self.work, self.token, self.kubeconfig = work, secrets.token_hex(), work / "kubeconfig"
-        certificate = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -addext subjectAltName=IP:127.0.0.1 -keyout api.key -out api.crt"
+        self.server = f"https://{address}:6443"
+        certificate = f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -addext subjectAltName=IP:{address} -keyout api.key -out api.crt"
         subprocess.run(certificate.split(), cwd=work, check=True, capture_output=True)
         self.tls = ssl.create_default_context(cafile=work / "api.crt")
         (work / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
         self.kubeconfig.write_text(json.dumps({
-            "clusters": [{"name": "test", "cluster": {"server": SERVER, "certificate-authority": "api.crt"}}],
+            "clusters": [{"name": "test", "cluster": {"server": self.server, "certificate-authority": "api.crt"}}],
             "users": [{"name": "test", "user": {"token": self.token}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
             "current-context": "test",
         }))
-        self._start("etcd --data-dir=/run/etcd --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379")
-        self._start("""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=127.0.0.1 --advertise-address=10.1.0.1
+        self.start("etcd --data-dir=/run/etcd --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379")
+        self.start(f"""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address={address} --advertise-address=10.1.0.1
             --tls-cert-file=api.crt --tls-private-key-file=api.key --token-auth-file=tokens --service-cluster-ip-range=10.2.0.0/24
-            --service-account-issuer=test --service-account-key-file=api.key --service-account-signing-key-file=api.key""")
+            --service-account-issuer=test --service-account-key-file=api.key --service-account-signing-key-file=api.key
+            --kubelet-client-certificate=api.crt --kubelet-client-key=api.key --kubelet-preferred-address-types=InternalIP
+            --kubelet-timeout=60s""")
         wait("the API server is ready", self._is_ready)
-        self._start(f"kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0 --controllers={CONTROLLERS}")
+        # An emulated node can be late with its status.
+        self.start(f"""kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0 --controllers={controllers}
+            --node-monitor-grace-period=3h""")
 
-    def _start(self, command):
+    def start(self, command):
         with (self.work / f"{command.split()[0]}.log").open("w") as log:
-            subprocess.Popen(command.split(), cwd=self.work, stdout=log, stderr=log)
+            return subprocess.Popen(command.split(), cwd=self.work, stdout=log, stderr=log)
 
     def _is_ready(self):
         with contextlib.suppress(OSError), self._open("GET", "/readyz"):
@@ -67,7 +71,7 @@ class ControlPlane:
 
     def _open(self, method, url, body=None, content="json"):
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": f"application/{content}"}
-        request = urllib.request.Request(SERVER + url, body and json.dumps(body).encode(), headers, method=method)
+        request = urllib.request.Request(self.server + url, body and json.dumps(body).encode(), headers, method=method)
         return urllib.request.urlopen(request, context=self.tls)
 
     def call(self, method, url, body=None, content="json"):
