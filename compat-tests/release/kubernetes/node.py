@@ -8,6 +8,7 @@ import base64
 import contextlib
 import itertools
 import os
+import re
 import signal
 import subprocess
 import time
@@ -169,7 +170,10 @@ class Pod:
         try:
             self.mounts = [f"{self.node.work}/image:/oxkeeper/bin", *map(self._mount, self.container["volumeMounts"])]
             image = {"PATH": "/oxkeeper/bin:/usr/sbin:/usr/bin:/sbin:/bin", "CONTAINER_USER": ":".join(map(str, self.user))}
-            self.environment = image | {variable["name"]: self._value(variable) for variable in self.container["env"]}
+            variables = {}
+            for variable in self.container["env"]:
+                variables[variable["name"]] = self._value(variable, variables)
+            self.environment = image | variables
         except KeyError:
             return False
         return True
@@ -199,11 +203,13 @@ class Pod:
         data = {} if source.get("optional") and key not in objects else objects[key]["data"]
         return {name: base64.b64decode(text).decode() if resource == "secrets" else text for name, text in data.items()}
 
-    def _value(self, variable):
+    def _value(self, variable, earlier):
         source = variable.get("valueFrom", {})
         if reference := source.get("secretKeyRef"):
             return self._entries("secrets", reference).get(reference["key"], "")
         if "resourceFieldRef" in source:
             limit = self.container["resources"]["limits"]["memory"]
             return str(int(limit[:-2]) * {"Mi": 1, "Gi": 1024}[limit[-2:]])
-        return variable.get("value", "")
+        if source.get("fieldRef", {}).get("fieldPath") == "metadata.name":
+            return self.key[1]
+        return re.sub(r"\$\((\w+)\)", lambda found: earlier.get(found[1], found[0]), variable.get("value", ""))

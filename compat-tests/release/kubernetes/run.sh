@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # run.sh [SCENARIO]...: the Helm chart and the plain manifest on real Kubernetes controllers, in namespaces of their own.
+# Scripts stand in for the kubelet and DNS, and inject faults. ../kubelet has the routine operations, on a real node.
 # Each planned step prints its longest pause of writes. PAUSE_SECONDS_MAX is the limit; use 2 on an idle machine.
 # scenario: needs=oxkeeper,root,ip,openssl minutes=25 slow="runs a Kubernetes control plane"
 # shellcheck source=/dev/null

@@ -9,7 +9,6 @@ import subprocess
 import sys
 import time
 import traceback
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -46,8 +45,6 @@ def restart_while_pod_0_is_down(zk):
 def rolls(zk):
     with zk.step("install", 3):
         zk.helm("install", "zk", CHART, "--wait")
-    with zk.step("roll", 3):
-        zk.upgrade("config.snapCount=5000")
     with zk.step("roll-with-a-pod-down", 3):
         # A failure is not planned, so it needs current DNS records.
         time.sleep(zk.node.dns_cache_seconds[zk.namespace])
@@ -60,13 +57,8 @@ def rolls(zk):
 
 
 def resizes(zk):
-    with zk.step("install", 3):
-        zk.upgrade("replicas=3")
-    founders = zk.pods()
-    for name, replicas in ("grow-to-5", 5), ("shrink-to-3", 3), ("grow-on-old-volumes", 5):
-        with zk.step(name, replicas):
-            zk.upgrade(f"replicas={replicas}")
-            assert founders.items() <= zk.pods().items(), "a resize restarted a pod"
+    with zk.step("install", 5):
+        zk.upgrade("replicas=5")
     with zk.step("no-shrink-without-a-quorum", 5, is_planned=False):
         zk.fail(0, 1)
         is_refused(zk, "replicas=3", "enough of the servers 1 2 3")
@@ -247,20 +239,6 @@ def argo(zk):
         wait("all pods use it", lambda: all(certificate(pod) == renewed for pod in zk.pods().values()), 90)
 
 
-def backups(zk):
-    def verified_at():
-        with urllib.request.urlopen(f"http://{zk.pods()[0].address}:7000/metrics") as page:
-            return next(float(line.split()[1]) for line in page if line.startswith(b"oxkeeper_backup_verified_timestamp_seconds"))
-
-    zk.issue_certificate()
-    zk.secret("tls", ["tls.key", "tls.crt", "ca.crt"], "kubernetes.io/tls")
-    with zk.step("install", 3):
-        zk.upgrade("tls.secretName=tls,backup.claimName=backups,backup.schedule=* * * * *")
-    with zk.step("backup", 3):
-        wait("the metric shows a backup", verified_at, 150)
-        subprocess.run([WORK / "image/oxkeeper", "verify", min(zk.home.glob("backups/*/backup-*"))], check=True, capture_output=True)
-
-
 def manifest(zk):
     zk.name = "oxkeeper"
     with zk.step("apply", 3):
@@ -278,12 +256,11 @@ def run(node, scenario):
     except Exception as error:  # noqa: BLE001
         print(f"{traceback.format_exc()}FAIL {zk.namespace}/{zk.current_step} {error!r}", flush=True)
     zk.has_ended = True
-    zk.api.call("DELETE", path(zk.namespace, "cronjobs"))
     zk.fail(*zk.pods())
 
 
 def main():
-    scenarios = {one.__name__: one for one in (rolls, resizes, volumes, repairs, rejoins, secured, released, argo, backups, manifest)}
+    scenarios = {one.__name__: one for one in (rolls, resizes, volumes, repairs, rejoins, secured, released, argo, manifest)}
     if not (WORK / "released-chart/Chart.yaml").exists():
         del scenarios["released"]
     wanted = [scenarios[name] for name in sys.argv[2:] or scenarios]
