@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 
 ROUNDS = 3
+# The Java client reconnects to a random member, after a random delay.
+FAILOVER_ROUNDS = 5
 CORES = (2, 64)
 SMALL_TREE = 30_000
 LARGE_TREE = 1_000_000
@@ -16,6 +18,8 @@ ENSEMBLE = {
     "ensemble-set-d1": "writes, 15 × 1",
     "ensemble-set-d16": "writes, 15 × 16",
 }
+# The only one of these rows that etcd runs.
+ETCD_ROW = "ensemble-set-d1"
 STANDALONE = {"get-d1": "reads, 16 × 1", "get-d16": "reads, 16 × 16", "set": "writes, 16 × 16"}
 RATES = {"cores-500": "500", "cores-5000": "5,000"}
 EVENTS = {"kill": "The leader is killed", "move-leader": "`oxkeeper move-leader`"}
@@ -42,12 +46,18 @@ SIZING = {
     "tls-sessions": f"{FLEET} tls --watches 0",
 }
 PARTS = {
-    "ensemble": Part("summary", {"ensemble": " ".join(ENSEMBLE)}, takes_baseline=True),
+    "ensemble": Part("summary", {"ensemble": " ".join(ENSEMBLE)}, servers="oxkeeper,java,etcd", takes_baseline=True),
     "cores": Part("summary", {"cores": f"{' '.join(RATES)} --cores {CORES[0]},{CORES[1]}"}),
     "standalone": Part("summary", {"standalone": " ".join(STANDALONE)}, takes_baseline=True),
     "large": Part("summary", {"large": f"memory restart --nodes {LARGE_TREE}"}),
     "sizing": Part("fleet", SIZING, servers="oxkeeper", rounds=1),
+    "failover": Part("failover", {"failover": ""}, servers="oxkeeper,java,etcd", rounds=FAILOVER_ROUNDS),
     "routine": Part("routine", {"routine": f"{' '.join(EVENTS)} --znodes {SMALL_TREE},{LARGE_TREE} --old-files 10"}),
 }
 # These arguments override those of the parts.
-QUICK = {"summary": "--quick --nodes 20000", "fleet": "--rounds 1 --sessions 300", "routine": f"--rounds 1 --znodes {SMALL_TREE}"}
+QUICK = {
+    "summary": "--quick --nodes 20000",
+    "fleet": "--rounds 1 --sessions 300",
+    "failover": "--rounds 1 --warm-up 2 --seconds 2",
+    "routine": f"--rounds 1 --znodes {SMALL_TREE}",
+}

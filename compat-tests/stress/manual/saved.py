@@ -15,6 +15,7 @@ class Saved:
         self.warnings: list[str] = []
         # The descriptions of the program and the machine, each with the parts that it applies to.
         self.setups: dict[str, list[str]] = {}
+        self.etcd_versions: set[str] = set()
         self._samples: list[Record] = []
 
         for name, part in PARTS.items():
@@ -26,6 +27,8 @@ class Saved:
             for run in part.runs:
                 for record in self._records(directory / name / part.file(run)):
                     self._samples += [sample | {"run": run} for sample in samples(part.benchmark, record)]
+                    if version := record.get("versions", {}).get("etcd"):
+                        self.etcd_versions.add(version.removeprefix("etcd Version: "))
 
     def values(self, measure: str, **where: object) -> list[float]:
         """Returns one value for each round."""
@@ -46,6 +49,8 @@ def samples(benchmark: str, record: Record) -> list[Record]:
     """Returns flat records, each with the figures of one round and the names of its row and server."""
     if benchmark == "summary":
         return [series | sample for series in record["rows"] for sample in series["rounds"]]
+    if benchmark == "failover":
+        return [record]
     if benchmark == "routine":
         return [record | record["costs"]["running"]]
     return [{"session_bytes": 1e6 * record["memory_mb"] / record["sessions"]}] if "memory_mb" in record else []

@@ -4,10 +4,14 @@ from collections.abc import Iterable, Iterator
 from itertools import product
 from statistics import median
 
+from stress.failover.cases import SIGNALS, TIMEOUTS_S
+
 from .parts import (
     CORES,
     ENSEMBLE,
+    ETCD_ROW,
     EVENTS,
+    FAILOVER_ROUNDS,
     LARGE_TREE,
     OWN_WATCHES,
     RATES,
@@ -19,6 +23,7 @@ from .parts import (
 from .saved import Saved
 
 MISSING = "TBD"
+NOT_APPLICABLE = "–"
 SERVERS = {"oxkeeper": "Oxkeeper", "java": "Java"}
 # The heading, unit and divisor of each measure of a load.
 MEASURES = {
@@ -28,6 +33,7 @@ MEASURES = {
     "p99_us": ("p99 latency", "ms", 1000),
 }
 LOAD_COLUMNS = [heading for heading, _, _ in MEASURES.values()]
+FAILOVER_COLUMNS = ["Longest wait: all clients", "In the worst round", "Followers' clients only", "Clients disconnected", "Sessions expired"]
 # As in ../summary/results.py.
 JIT_IDLE_CORES = 0.05
 Rows = Iterator[list[str]]
@@ -57,8 +63,14 @@ def load_cells(saved: Saved, **where: object) -> list[str]:
 
 
 def loads(saved: Saved, rows: dict[str, str]) -> Rows:
-    for row, server in product(rows, SERVERS):
-        yield [rows[row], SERVERS[server], *load_cells(saved, row=row, server=server)]
+    for row, label in rows.items():
+        for server, name in SERVERS.items():
+            yield [label, name, *load_cells(saved, row=row, server=server)]
+
+        # etcd's client takes more of the machine than the others' load generator, so only the servers' CPU time is comparable.
+        if row == ETCD_ROW:
+            cpu, *others = load_cells(saved, row=row, server="etcd")
+            yield [label, "etcd", cpu, *(NOT_APPLICABLE for _ in others)]
 
 
 def cores(saved: Saved) -> Rows:
@@ -87,14 +99,35 @@ def sizing(saved: Saved) -> Rows:
         yield [f"A watch on a path that {watchers}", "the client's member", cell(added, "B", count, rounds=1)]
 
 
+def worst_count(saved: Saved, measure: str, **where: object) -> str:
+    """A median could hide the one round that harmed a client."""
+    return str(max(saved.values(measure, **where), default=MISSING))
+
+
+def failover_cells(saved: Saved, **where: object) -> list[str]:
+    waits = saved.values("wait_ms", **where)
+    cells = [cell(waits, "ms", rounds=FAILOVER_ROUNDS), cell(sorted(waits)[-1:], "ms", rounds=1)]
+    if where["server"] == "etcd":
+        return cells + [NOT_APPLICABLE] * (len(FAILOVER_COLUMNS) - len(cells))
+
+    followers = cell(saved.values("followers_wait_ms", **where), "ms", rounds=1)
+    return [*cells, followers, worst_count(saved, "disconnected", **where), worst_count(saved, "expired", **where)]
+
+
+def failover(saved: Saved) -> Rows:
+    for failure, server in product(SIGNALS, TIMEOUTS_S):
+        for timeout_s in TIMEOUTS_S[server]:
+            timeout = f"{'request' if server == 'etcd' else 'session'}, {timeout_s} s"
+            yield [failure, SERVERS.get(server, server), timeout, *failover_cells(saved, failure=failure, server=server, timeout_s=timeout_s)]
+
+
 def routine(saved: Saved) -> Rows:
     for event, znodes, server in product(EVENTS, (SMALL_TREE, LARGE_TREE), SERVERS):
         if (event, server) == ("move-leader", "java"):
             continue
 
         where = {"event": event, "znodes": znodes, "server": server}
-        # A median could hide the one round that harmed a client.
-        harm = [str(max(saved.values(measure, **where), default=MISSING)) for measure in ("closed", "expired")]
+        harm = [worst_count(saved, measure, **where) for measure in ("closed", "expired")]
         yield [EVENTS[event], f"{znodes:,}", SERVERS[server], cell(saved.values("wait_ms", **where), "ms"), *harm]
 
 
@@ -106,6 +139,7 @@ def tables(saved: Saved) -> dict[str, str]:
         "Standalone server": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, STANDALONE)),
         "Large trees": table(["Measure"], list(SERVERS.values()), large(saved)),
         "Sizing": table(["Item", "Counted on"], ["Memory (one round)"], sizing(saved)),
+        "Leader failures": table(["Leader", "Server", "Timeout"], FAILOVER_COLUMNS, failover(saved)),
         "Routine events": table(["Event", "Znodes", "Server"], ["Longest wait", "Connections closed", "Sessions expired"], routine(saved)),
     }
 
@@ -130,7 +164,8 @@ def warnings(saved: Saved) -> Iterator[str]:
 
 
 def page(saved: Saved) -> str:
-    sections = {"Hardware and method": "\n\n".join(saved.setups) or MISSING, **tables(saved)}
+    etcd = "".join(f"\n- **etcd:** {version}" for version in sorted(saved.etcd_versions))
+    sections = {"Hardware and method": ("\n\n".join(saved.setups) or MISSING) + etcd, **tables(saved)}
     if ratios := list(baseline_ratios(saved)):
         sections["This build divided by the baseline"] = table(["Row"], LOAD_COLUMNS, ratios)
     if lines := [f"- {warning}" for warning in warnings(saved)]:

@@ -31,6 +31,25 @@ def test_medians_and_baseline(tmp_path: Path) -> None:
     assert "Warnings" not in text
 
 
+def test_etcd_shows_only_its_cpu_time(tmp_path: Path) -> None:
+    save(tmp_path / "ensemble/ensemble.json", {"rows": [series("etcd", 700, 800, 900)], "versions": {"etcd": "etcd Version: 3.4.23"}})
+
+    text = page(Saved(tmp_path))
+    assert "| writes, 15 × 1 | etcd | 800 µs | – | – | – |" in text
+    assert "- **etcd:** 3.4.23" in text
+
+
+def test_leader_failures_show_the_worst_round(tmp_path: Path) -> None:
+    case = {"failure": "frozen", "server": "oxkeeper", "timeout_s": 6, "followers_wait_ms": 1100, "disconnected": 5}
+    rounds = [case | {"wait_ms": wait_ms, "expired": int(wait_ms > 9000)} for wait_ms in (4100, 9900, 4200, 4300, 4400)]
+    save(tmp_path / "failover/failover.jsonl", *rounds, {"failure": "killed", "server": "etcd", "timeout_s": 1, "wait_ms": 2000})
+
+    text = page(Saved(tmp_path))
+    assert "| frozen | Oxkeeper | session, 6 s | 4,300 ms | 9,900 ms | 1,100 ms | 5 | 1 |" in text
+    assert "| frozen | Oxkeeper | session, 30 s | TBD | TBD | TBD | TBD | TBD |" in text
+    assert "| killed | etcd | request, 1 s | 2,000 ms (1 of 5 rounds) | 2,000 ms | – | – | – |" in text
+
+
 def test_a_watch_costs_what_it_adds_to_a_session(tmp_path: Path) -> None:
     save(tmp_path / "sizing/sessions.jsonl", {"machine": {}}, {"sessions": 1000, "memory_mb": 7})
     save(tmp_path / "sizing/shared-watches.jsonl", {"sessions": 1000, "memory_mb": 10.6})

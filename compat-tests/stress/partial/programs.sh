@@ -59,6 +59,11 @@ case "$1" in
         compile curator "$COMPAT/features/live"
         echo "java ${JVM[*]} -Xmx384m -Xss256k -Dorg.slf4j.simpleLogger.defaultLogLevel=error" \
             "-cp $CACHE/classes-live:$(classpath curator) Crowd" ;;
+    writers)
+        resolve zookeeper
+        compile zookeeper "$COMPAT/stress/failover"
+        echo "java ${JVM[*]} -Xmx128m -Dlogback.configurationFile=$LIB/conf/logback-off.xml" \
+            "-cp $CACHE/classes-failover:$(classpath zookeeper) Writers" ;;
     slow_disk)
         program="$CACHE/slow_disk-$(sha256sum <"$here/slow_disk.c" | cut -c1-12)"
         [ -x "$program" ] || cc -O2 -Wall -pthread -o "$program" "$here/slow_disk.c"

@@ -3,6 +3,7 @@
 //	client etcd-put|etcd-get|sync-get SESSIONS WARMUP_SECONDS SECONDS HOST:PORT,...
 //
 // It prints an empty line when the measurement starts, another when it ends, and then a JSON report.
+// writers.go has the load etcd-writers of the failover benchmark.
 package main
 
 import (
@@ -94,6 +95,11 @@ func measure(sessions []session, request func(session, string), warmup, duration
 }
 
 func main() {
+	if len(os.Args) == 7 && os.Args[1] == "etcd-writers" {
+		etcdWriters(os.Args[2:])
+		return
+	}
+
 	requests := map[string]func(session, string){"etcd-put": session.create, "etcd-get": session.read, "sync-get": session.read}
 	if len(os.Args) != 6 || requests[os.Args[1]] == nil {
 		log.Fatal("usage: client etcd-put|etcd-get|sync-get SESSIONS WARMUP_SECONDS SECONDS HOST:PORT,...")
