@@ -1,1 +1,4 @@
-"""The parts of conftest.py: `scripts` finds the tests that are programs, `catalog` describes each test, `verdicts` prints the results."""
+"""The parts of conftest.py.
+
+`scripts` finds the tests that are programs, `catalog` describes each test, `verdicts` prints the results, and `results` records them.
+"""

@@ -28,8 +28,8 @@ def add(project, name, text):
     path.chmod(0o755)
 
 
-def run(project, *arguments, server="/bin/true server"):
-    environment = {**os.environ, "SERVER_CMD": server, "PYTHONPATH": ""}
+def run(project, *arguments, server="/bin/true server", **variables):
+    environment = {**os.environ, "SERVER_CMD": server, "PYTHONPATH": "", **variables}
     done = subprocess.run([sys.executable, "-m", "pytest", project, *arguments], env=environment, capture_output=True, text=True, check=False)
     return done.returncode, done.stdout + done.stderr
 
@@ -57,6 +57,19 @@ def test_a_program_that_prints_a_failure_fails_whatever_its_exit_code(project):
 
     code, output = run(project)
     assert (code, output.splitlines()[-1]) == (1, "0 passed, 1 failed, 0 skipped"), output
+
+
+def test_results_are_recorded_with_their_figures(project, tmp_path):
+    add(project, "a.py", "def test_it(record_property): record_property('summary', '1,200 + 34 states')")
+    add(project, "b/run.sh", "#!/bin/sh\necho 'PASS ext4 rounds=5'; echo 'PASS xfs rounds=6'; echo '2 passed, 0 failed, 0 skipped'")
+    add(project, "c/run.sh", "#!/bin/sh\necho '0 passed, 0 failed, 1 skipped'")
+
+    assert run(project, TEST_RESULTS_FILE=f"{tmp_path}/missing/results")[0] == 0
+    assert run(project, TEST_RESULTS_FILE=f"{tmp_path}/results")[0] == 0
+
+    results = [json.loads(line) for line in (tmp_path / "results").read_text().splitlines()]
+    assert results[::2] == [{"test": test} for test in ("new/a.py::test_it", "new/b/run.sh::b", "new/c/run.sh::c")]
+    assert [(one["passed"], one["figures"]) for one in results[1::2]] == [(1, {"states": 1234}), (2, {"rounds": 11}), (0, {})]
 
 
 def test_the_catalog_has_the_needs(project, tmp_path):

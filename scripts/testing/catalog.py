@@ -45,8 +45,9 @@ class Scenario:
 
 
 def called(name: str, scenarios: list[Scenario]) -> list[Scenario]:
-    """A scenario's whole name wins, so that `image` does not also choose the slow test in the same directory."""
-    return [scenario for scenario in scenarios if scenario.name == name] or [scenario for scenario in scenarios if scenario.is_called(name)]
+    """A scenario's whole name or id wins, so that `image` does not also choose the slow test in the same directory."""
+    exact = [scenario for scenario in scenarios if name in (scenario.name, scenario.id)]
+    return exact or [scenario for scenario in scenarios if scenario.is_called(name)]
 
 
 def collect() -> list[Scenario]:

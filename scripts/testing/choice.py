@@ -21,11 +21,12 @@ ENVIRONMENT = """environment:
   OXKEEPER_CACHE          where jars and packages are kept (default target/compat-cache)
   STEP_SECONDS            a step that runs longer fails (default 3600; a slow step also gets three times its estimate)
   TEST_CORES              the cores that the steps share (default all); 0 runs the steps with servers one at a time
+  TEST_RESULTS            where the results are recorded for scripts/results (default target/test-results)
 """
 FIXED_STEPS = [RUST_TESTS, *SOURCE_CHECKS]
 
 
-def parse_arguments() -> argparse.Namespace:
+def parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
     parser = argparse.ArgumentParser("scripts/test", description=DESCRIPTION, epilog=ENVIRONMENT, allow_abbrev=False,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="NAME",
@@ -45,7 +46,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--keep-going", action="store_true", help="continue after a failure")
     parser.add_argument("--verbose", action="store_true", help="print the log of each step when it ends")
 
-    options = parser.parse_intermixed_args()
+    options = parser.parse_intermixed_args(arguments)
     if options.part is not None and not options.slow:
         parser.error("--part needs --slow")
     return options

@@ -9,6 +9,7 @@ import sys
 import tempfile
 import time
 
+import records
 from catalog import collect, minutes
 from choice import choose, parse_arguments, print_list
 from job import LOGS, Counts, Job, skips, total
@@ -47,6 +48,12 @@ def is_preparation(step: Step) -> bool:
     return any(step.name == one.name for one in PREPARATION)
 
 
+def record(job: Job, counts: Counts) -> None:
+    """pytest records the scenarios."""
+    if not job.step.scenarios and not is_preparation(job.step):
+        records.add(records.Result(job.step.name, *counts, seconds=round(job.seconds, 1)))
+
+
 def start(step: Step) -> Job:
     arguments = ["scenarios", *(scenario.id for scenario in step.scenarios)] if step.scenarios else [step.name]
     limit = number_from_environment("STEP_SECONDS", 3600 + SLOW_MARGIN * 60 * minutes(list(step.scenarios)))
@@ -64,6 +71,7 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
             while step := next_step(waiting, [job.demand() for job in running], passed, cores):
                 waiting.remove(step)
                 running.append(start(step))
+                record(running[-1], Counts())
             if not running:
                 break
             time.sleep(0.1)
@@ -71,6 +79,7 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
                 if (counts := job.poll()) is not None:
                     running.remove(job)
                     results[job] = Counts(failed=counts.failed) if is_preparation(job.step) else counts
+                    record(job, counts)
                     report(job, counts, options.verbose)
     finally:
         for job in running:
@@ -114,6 +123,7 @@ def main() -> int:
 
     started = time.monotonic()
     steps = with_preparation(choose(options, collect, has_server=bool(os.environ.get("SERVER_CMD"))))
+    records.begin(is_long=options.slow or options.full)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, lambda *_: sys.exit(130))

@@ -3,7 +3,7 @@
 import os
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.java, pytest.mark.root, pytest.mark.oxkeeper, pytest.m
 
 def batch(name: str, plans: int, *arguments: str) -> object:
     slow = pytest.mark.slow(reason="runs each plan on Oxkeeper and on Java in real time, and needs a quiet machine", minutes=3 + plans)
-    return pytest.param(arguments, id=name, marks=slow)
+    return pytest.param(plans, arguments, id=name, marks=slow)
 
 
 def seed_batch(seeds: list[int]) -> object:
@@ -39,8 +39,8 @@ def batches() -> Iterator[object]:
         yield seed_batch(seeds[start:start + BATCH_PLANS])
 
 
-@pytest.mark.parametrize("arguments", list(batches()))
-def test_no_worse_than_java(arguments: tuple[str, ...]) -> None:
+@pytest.mark.parametrize(("plans", "arguments"), list(batches()))
+def test_no_worse_than_java(plans: int, arguments: tuple[str, ...], record_property: Callable[[str, object], None]) -> None:
     if reason := network.obstacle():
         pytest.skip(reason)
 
@@ -49,3 +49,4 @@ def test_no_worse_than_java(arguments: tuple[str, ...]) -> None:
 
     failures = re.findall(r"^FAIL (.*)", campaign.stdout, re.MULTILINE)
     assert campaign.returncode == 0, "; ".join(failures) or "the campaign did not finish"
+    record_property("summary", f"{plans} plans")

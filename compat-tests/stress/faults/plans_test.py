@@ -44,8 +44,9 @@ def test_a_member_that_misses_commits_of_a_java_leader():
 @pytest.mark.java
 @pytest.mark.slow(reason="each plan starts an ensemble and runs it under faults for 20 s", minutes=8)
 @pytest.mark.parametrize("part", range(2))
-def test_plans(part):
+def test_plans(part, record_property):
     campaign("--seed", FIRST_SEED + part * PLANS_PER_TEST, "--plans", PLANS_PER_TEST)
+    record_property("summary", f"{PLANS_PER_TEST} plans")
 
 
 @real_ensemble

@@ -1,6 +1,7 @@
 """The long runs of the simulator. SIMULATION_FROM is the first seed."""
 
 import os
+import re
 import subprocess
 
 import pytest
@@ -18,20 +19,28 @@ def simulate(*options):
 
 @pytest.mark.slow(reason="compiles the simulator, and runs 10,000 seeds", minutes=18)
 @pytest.mark.parametrize("part", range(5))
-def test_strict_and_disaster_seeds(part):
+def test_strict_and_disaster_seeds(part, record_property):
     simulate("--model", "--seeds", SEEDS_PER_TEST, "--from", FIRST_SEED + part * SEEDS_PER_TEST)
+    record_property("summary", f"{SEEDS_PER_TEST:,} seeds")
 
 
 @pytest.mark.slow(reason="compiles the simulator, and runs 10,000 seeds", minutes=18)
-def test_mild_seeds():
+def test_mild_seeds(record_property):
     simulate("--mode", "mild", "--model", "--seeds", SEEDS_PER_TEST, "--from", FIRST_SEED)
+    record_property("summary", f"{SEEDS_PER_TEST:,} seeds")
 
 
 @pytest.mark.slow(reason="some mutants need thousands of seeds", minutes=40)
-def test_all_mutants_are_found():
+def test_all_mutants_are_found(record_property, capfd):
     simulate("--mutants")
+
+    found = re.findall(r"^found ", capfd.readouterr().out, re.MULTILINE)
+    record_property("summary", f"{len(found)} mutants")
 
 
 @pytest.mark.slow(reason="checks every sequence of three accidents and commands", minutes=40)
-def test_sequences_of_three():
+def test_sequences_of_three(record_property, capfd):
     simulate("--sequences", 3)
+
+    states = re.findall(r"^\d+ states", capfd.readouterr().out, re.MULTILINE)
+    record_property("summary", " ".join(states))

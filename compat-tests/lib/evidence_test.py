@@ -1,0 +1,80 @@
+"""The results of separate runs add up on the page about the tests, and a test that did not run never counts."""
+
+import json
+import os
+import subprocess
+import sys
+from unittest import mock
+
+import pytest
+from harness.programs import ROOT
+
+sys.path.append(str(ROOT / "scripts/testing"))
+import records
+from catalog import Scenario
+from choice import choose, parse_arguments
+from evidence import NOT_RUN, commands, fill, newest_outcomes
+
+FIRST = "stress/long_test.py::test_seeds[0]"
+SECOND = "stress/long_test.py::test_seeds[1]"
+SCENARIOS = [Scenario(test, slow_reason="it is long", minutes=15) for test in (FIRST, SECOND)]
+COMMITS = {"tree-a": "aaa", "tree-b": "bbb"}
+ROW = "| Many seeds | `scripts/test stress/long` | "
+
+
+def save(directory, *results, tree="tree-a", obstacle="", tail=""):
+    lines = [{"tree": tree, "obstacle": obstacle}, *results]
+    path = directory / f"{len(list(directory.iterdir()))}.jsonl"
+    path.write_text("".join(f"{json.dumps(line)}\n" for line in lines) + tail)
+
+
+def passed(test):
+    return {"test": test, "passed": 1, "seconds": 90, "figures": {"seeds": 1000, "requests": 7}}
+
+
+def cell(directory):
+    row = fill(f"{ROW}an older result |", SCENARIOS, newest_outcomes(directory, COMMITS))
+    return row.removeprefix(ROW).removesuffix(" |")
+
+
+def test_an_interrupted_part_and_its_rest_add_up(tmp_path):
+    save(tmp_path, {"test": FIRST}, passed(FIRST), {"test": SECOND}, tail='{"test": "str')
+    assert cell(tmp_path) == "**1 of 2 scenarios not run**, 1 passed, 1,000 seeds; 2 min; on `aaa`"
+
+    save(tmp_path, passed(SECOND), tree="tree-b")
+    assert cell(tmp_path) == "2 passed, 2,000 seeds; 3 min; on `aaa`, `bbb`"
+
+
+def test_only_what_ran_on_this_release_counts(tmp_path):
+    save(tmp_path, passed(FIRST), tree="of-an-earlier-release")
+    save(tmp_path, passed(FIRST), obstacle="SERVER_CMD is set")
+    save(tmp_path, {"test": SECOND, "skipped": 1})
+
+    assert cell(tmp_path) == NOT_RUN
+
+
+def test_the_newest_result_counts_and_a_repetition_shows(tmp_path):
+    save(tmp_path, passed(FIRST), passed(SECOND))
+    save(tmp_path, {"test": FIRST, "failed": 1, "figures": {"seeds": 5}})
+    assert cell(tmp_path).startswith("**1 failed**, 1 passed, 1,000 seeds;")
+
+    save(tmp_path, passed(FIRST))
+    assert cell(tmp_path).startswith("2 passed, 1 only when repeated, 2,000 seeds;")
+
+
+def test_the_commands_run_what_is_missing():
+    assert list(commands(["rust", FIRST, SECOND], SCENARIOS)) == ["scripts/test --keep-going rust", "scripts/test --keep-going --slow --part 1"]
+    assert list(commands([SECOND], SCENARIOS)) == [f"scripts/test --keep-going --slow --part 1 '{SECOND}'"]
+
+    [step] = choose(parse_arguments(["--slow", "--part", "1", SECOND]), lambda: SCENARIOS, has_server=False)
+    assert step.scenarios == (SCENARIOS[1],)
+
+
+@pytest.mark.parametrize("git", [mock.Mock(return_value=""), mock.Mock(side_effect=subprocess.CalledProcessError(128, "git"))])
+def test_a_failure_to_record_is_harmless(git, tmp_path, capsys):
+    (tmp_path / "file").touch()
+    with mock.patch.dict(os.environ, TEST_RESULTS=str(tmp_path / "file/results")), mock.patch("records.git", git):
+        records.begin(is_long=True)
+        records.add(records.Result("rust", passed=1))
+
+    assert "will not count" in capsys.readouterr().err
