@@ -161,7 +161,7 @@ impl Timeline {
 
         if let Some(end) = period.end_before(zxid) {
             return Err(Failure::new(format!(
-                "{}: transaction {zxid} is not in the history: a SNAP sync or a repair replaced the transactions after \
+                "{}: transaction {zxid} is not in these logs: a SNAP sync or a repair replaced the transactions after \
                  {end}. Use a backup, or the files of another member",
                 self.current()
             )));
