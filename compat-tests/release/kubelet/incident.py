@@ -90,17 +90,27 @@ def change_a_limit(zk: Installation, operator: Operator) -> None:
     operator.run("reload --all", *(f"server.{member}: changed maxClientCnxns from 60 to 500" for member in (1, 2, 3)))
 
 
-def spread_the_clients(zk: Installation, operator: Operator) -> None:
+def member_of(operator: Operator, session: int) -> int:
+    found = re.search(rf"^{session:#x}\s+(\d+)", operator.run("session"), re.MULTILINE)
+    assert found, f"no member has the session {session:#x}"
+    return int(found[1])
+
+
+def spread_the_clients(zk: Installation, operator: Operator, witness: Witness) -> None:
+    """Six clients know all members, and begin with the same one."""
+    addresses = list(zk.addresses().values())
     states: list[str] = []
     with contextlib.ExitStack() as stack:
         for _ in range(6):
-            stack.enter_context(zk.client(zk.addresses()[f"{zk.name}-2"])).add_listener(states.append)
+            stack.enter_context(zk.client(*addresses)).add_listener(states.append)
 
         operator.run("rebalance --dry-run", "would close [1-9]")
         assert not states, "the dry run has closed a connection"
-        operator.run("rebalance")
-        until("a client was disconnected", lambda: states)
-        operator.run("rebalance --drain 3")
+        operator.run("rebalance", "closed [1-9]")
+
+        # The Service could lead the witness back to its member.
+        drained = member_of(operator, witness.session) % len(addresses) + 1
+        operator.run(f"rebalance --drain {drained}", rf"(?m)^{drained}\s+[1-9]\s+0$")
         assert "LOST" not in states, "a client has lost its session"
 
 
@@ -129,7 +139,7 @@ def incident(zk: Installation, witness: Witness) -> None:
     free_a_stuck_lock(zk, operator, witness)
     change_a_limit(zk, operator)
     delete_leaked_znodes(operator, witness)
-    spread_the_clients(zk, operator)
+    spread_the_clients(zk, operator, witness)
     operator.run("session --pid 1", hex(witness.session))
     operator.run("reload --pid 1")
     operator.run("log-level")

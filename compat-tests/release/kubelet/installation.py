@@ -164,16 +164,19 @@ class Installation:
 
         until(f"{count} pods are ready", has_rolled_out)
 
-    def connect(self, address: str) -> KazooClient:
+    def connect(self, *addresses: str) -> KazooClient:
+        """The client tries the addresses in this order."""
         files = self.home / "clients"
         tls = {"ca": str(files / "ca.crt"), "certfile": str(files / "tls.crt"), "keyfile": str(files / "tls.key")} if self.has_tls else {}
-        client = KazooClient(f"{address}:{self.port}", timeout=30, connection_retry={"max_tries": -1, "max_delay": 2}, use_ssl=self.has_tls, **tls)
+        hosts = ",".join(f"{address}:{self.port}" for address in addresses)
+        retry = {"max_tries": -1, "max_delay": 2}
+        client = KazooClient(hosts, timeout=30, randomize_hosts=False, connection_retry=retry, use_ssl=self.has_tls, **tls)
         client.start(timeout=300)
         return client
 
     @contextlib.contextmanager
-    def client(self, address: str) -> Iterator[KazooClient]:
-        client = self.connect(address)
+    def client(self, *addresses: str) -> Iterator[KazooClient]:
+        client = self.connect(*addresses)
         try:
             yield client
         finally:

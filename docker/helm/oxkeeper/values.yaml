@@ -79,7 +79,7 @@ restore:
   # `latest` or `backup-TIME`, on the volume of backup.claimName. For the backups of another release, put its directory
   # first, as in `old-oxkeeper/latest`. `/data` stands for the snapshots and logs of pod 0.
   backup: ""
-  # The end of the restored history: a time such as "2026-11-22T08:50:20Z", or a zxid such as "0x10000000a".
+  # The point up to which writes are restored: a time such as "2026-11-22T08:50:20Z", or a zxid such as "0x10000000a".
   until: ""
 
 serviceMonitor:
