@@ -19,6 +19,7 @@ def secure(zk: Installation) -> None:
     zk.issue_certificate("members")
     zk.kubectl("create", "secret", "generic", "sessions", f"--from-literal=session.secret={secrets.token_hex(32)}")
     zk.values += ["tls.quorumSecretName=members", "session.secretName=sessions", "networkPolicy.enabled=true"]
+    zk.values.append(r"config.admin\.requireAdministrator=true")
 
 
 class Operator:

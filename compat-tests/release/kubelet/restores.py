@@ -1,11 +1,12 @@
 """Scenarios that follow "Restore" in docs/kubernetes.md. Afterwards every member must have exactly the chosen state."""
 
+import json
 import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
-from release.kubelet.installation import Installation, is_ready, until
+from release.kubelet.installation import Installation, is_ready, run, until
 from release.kubelet.witness import Witness, Write
 
 END_THE_RESTORE = "restore.backup=,restore.until="
@@ -49,7 +50,7 @@ def check_restored(zk: Installation, witness: Witness, last_zxid: int, config: b
 
 
 def damaged_backup(zk: Installation, witness: Witness) -> None:
-    """No member stops, and the data stays as it is."""
+    """No member stops, and the data stays as it is. Neither does a rollback to the failed revision change that."""
     back_up_a_mistake(zk, witness)
     zk.run_job("bash", "-ec", """
         backups=(/backup/*/backup-*)
@@ -61,6 +62,12 @@ def damaged_backup(zk: Installation, witness: Witness) -> None:
     reason = zk.kubectl("logs", f"job/{zk.name}-restore-check")
     assert "cannot be restored" in reason, reason
     zk.upgrade(END_THE_RESTORE, "--wait")
+
+    zk.helm("rollback", zk.release, succeeds=False)
+    history = json.loads(run("helm", "--namespace", zk.namespace, "history", zk.release, "--output=json"))
+    (deployed,) = (entry["revision"] for entry in history if entry["status"] == "deployed")
+    zk.helm("rollback", zk.release, str(deployed))
+    zk.upgrade("backup.keep=23", "--wait")
 
     zk.check(witness)
     assert zk.containers() == containers, "a member has stopped"

@@ -114,5 +114,6 @@ restore() {
 case "$step" in
     check) check ;;
     restore) logged /data/restore.log restore ;;
-    rollback) die "this revision is a step of a restore, and would stop all members. Name another revision from 'helm history'" ;;
+    rollback) die "this revision is a step of a restore, and would stop all members. Helm may now refuse upgrades:" \
+        "run 'helm rollback' with the revision that 'helm history' lists as deployed" ;;
 esac
