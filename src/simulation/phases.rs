@@ -90,6 +90,9 @@ impl Run {
     }
 
     pub fn recover(&mut self) -> Result<(), Stuck> {
+        // Each reconfig can make a member synchronize, so a series of them may leave no moment at which all serve.
+        self.world.may_reconfigure = false;
+
         if !self.world.history.is_single() {
             return self.recover_from_disaster();
         }
@@ -107,7 +110,6 @@ impl Run {
     }
 
     fn recover_from_disaster(&mut self) -> Result<(), Stuck> {
-        self.world.may_reconfigure = false;
         while !self.injector.has_grown() && !self.world.has_failed() {
             self.run_for(100);
         }
