@@ -129,7 +129,12 @@ class Certificates(Scenario):
 
     async def start_secured_example(self) -> None:
         page = (ROOT / "docs/security.md").read_text().replace("/etc/zookeeper", str(self.directory))
-        settings = dict(line.split("=", 1) for line in re.findall(r"```ini\n(.*?)```", page, re.DOTALL)[0].split())
+        digest = base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
+        lines = re.findall(r"cat >> zoo.cfg <<END\n(.*?)END", page, re.DOTALL)[0].replace("$hash", digest)
+        # One CA stands for the example's three, and the members cannot share a metrics port. release/docs runs it unchanged.
+        lines = re.sub(r"[\w-]+-ca\.pem", "ca.pem", lines)
+        settings = dict(line.split("=", 1) for line in lines.split() if not line.startswith("metricsProvider."))
+        replace(self.directory / "session.secret", "0123456789abcdef" * 4)
         self.prepare([Program(under_test().command, (f"-Djava.security.auth.login.config={self.directory}/jaas.conf",))] * 3, settings)
         self.environment.update(CLIENT_JVMFLAGS=self.client_flags("admin", "admin"), OXKEEPER_AUTH="digest:super:secret")
 
