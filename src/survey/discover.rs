@@ -114,8 +114,8 @@ impl Prober {
         self.refuse_separate(&status, &answers.seeds, &answers.unanswered())?;
 
         // A mistyped address in a connect string would otherwise go unnoticed. A member has a row of its own.
-        let strangers = servers.iter().filter(|server| !is_member(server) && !answers.has_seed(server));
-        let warnings = Vec::from_iter(strangers.map(|server| format!("no member serves at {}", escape(server))));
+        let others = servers.iter().filter(|server| !is_member(server) && !answers.has_seed(server));
+        let warnings = Vec::from_iter(others.map(|server| format!("no member serves at {}", escape(server))));
         status.warnings.extend(warnings);
         Ok(status)
     }
