@@ -7,6 +7,11 @@ use tikv_jemalloc_ctl::{Access, Name, arenas, background_thread, epoch, stats, t
 
 /// The time over which jemalloc itself returns freed pages.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
+/// How often [`release_freed`] tries, and its pause between two attempts.
+const PURGE_ATTEMPTS_MAX: u32 = 50;
+const PURGE_PAUSE: Duration = Duration::from_millis(5);
+/// Other threads may free this many pages during a purge. More pages mean that an arena was skipped.
+const FREED_MEANWHILE_PAGES: usize = 1024;
 
 /// The allocator's own accounts. Unlike resident memory, they do not depend on how the kernel backs the pages.
 #[derive(Debug, Clone, Copy)]
@@ -75,10 +80,25 @@ pub fn release_freed() {
     // A second caller would read the temporary decay time, and make it permanent.
     static PURGING: Mutex<()> = Mutex::new(());
     let _guard = PURGING.lock();
-    for arena in 0..arenas::narenas::read().unwrap_or(0) {
-        // This fails for an arena that was never used.
-        let _ = purge(arena);
+    for _ in 0..PURGE_ATTEMPTS_MAX {
+        for arena in 0..arenas::narenas::read().unwrap_or(0) {
+            // This fails for an arena that was never used.
+            let _ = purge(arena);
+        }
+        if freed_pages().unwrap_or(0) <= FREED_MEANWHILE_PAGES {
+            return;
+        }
+        // jemalloc silently skips an arena while its background thread returns a part of that arena's pages.
+        std::thread::sleep(PURGE_PAUSE);
     }
+}
+
+/// The pages that are free but still resident, in all arenas.
+#[expect(unsafe_code)]
+fn freed_pages() -> tikv_jemalloc_ctl::Result<usize> {
+    epoch::advance()?;
+    // SAFETY: jemalloc(3) documents this figure as a `size_t`. The index is `MALLCTL_ARENAS_ALL`.
+    unsafe { Name::<usize>::new(b"stats.arenas.4096.pdirty\0") }?.read()
 }
 
 #[expect(unsafe_code)]
