@@ -13,7 +13,7 @@ sys.path.append(str(ROOT / "scripts/testing"))
 import records
 from catalog import Scenario
 from choice import choose, parse_arguments
-from evidence import NOT_RUN, commands, fill, newest_outcomes
+from evidence import NOT_RUN, commands, fill, keep, newest_outcomes, read_kept
 
 FIRST = "stress/long_test.py::test_seeds[0]"
 SECOND = "stress/long_test.py::test_seeds[1]"
@@ -60,6 +60,27 @@ def test_the_newest_result_counts_and_a_repetition_shows(tmp_path):
 
     save(tmp_path, passed(FIRST))
     assert cell(tmp_path).startswith("2 passed, 1 only when repeated, 2,000 seeds;")
+
+
+def test_kept_results_outlast_their_records_but_not_their_release(tmp_path):
+    here, there, kept = tmp_path / "here", tmp_path / "there", tmp_path / "kept"
+    for directory in (here, there):
+        directory.mkdir()
+    save(here, {"test": FIRST, "failed": 1})
+    save(here, passed(FIRST))
+    keep(kept, list(newest_outcomes(here, COMMITS).values()))
+
+    # This failure is older than the result that was kept.
+    save(there, {"test": FIRST, "failed": 1}, passed(SECOND), tree="tree-b")
+    outcomes = newest_outcomes(there, COMMITS, read_kept(kept, COMMITS))
+    assert "| 2 passed, 1 only when repeated, 2,000 seeds; 3 min; on `bbb`, `aaa` |" in fill(f"{ROW}|", SCENARIOS, outcomes)
+    assert not list(read_kept(kept, {"tree-of-the-next-release": "ccc"}))
+
+
+def test_a_damaged_file_of_kept_results_is_named(tmp_path):
+    (tmp_path / "kept").write_text("<<<<<<< HEAD\n")
+    with pytest.raises(SystemExit, match="kept:1 is not a result"):
+        list(read_kept(tmp_path / "kept", COMMITS))
 
 
 def test_the_commands_run_what_is_missing():

@@ -4,7 +4,8 @@ A table row of that page ends with a command `scripts/test ...` and its result. 
 and adds up those of their figures that the row names, such as seeds. The newest result of each test counts, if it is from a commit
 after the last release. The exit code is 1 unless all tests have passed.
 
-TEST_RESULTS names the directory of the records (default target/test-results).
+TEST_RESULTS names the directory of the records (default target/test-results). The results that count are kept in
+compat-tests/release/results.jsonl. Commit that file with the page, so that runs on other days and machines add to them.
 """
 
 import argparse
@@ -15,24 +16,29 @@ import shlex
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import records
 from catalog import Scenario, collect, slow_parts
 from choice import choose, parse_arguments
-from records import PAGE, Result
+from records import KEPT, PAGE, Result
 
 ROW = re.compile(r"^(?P<start>\|(?P<check>.*)\| `scripts/test (?P<arguments>[^`]+)` \|)[^|\n]*\|$", re.MULTILINE)
 NOT_RUN = "not yet run on this release"
 # If more tests of CI than this are missing, one run of CI is simpler than their names.
 NAMES_MAX = 10
+# A result names up to this many commits, and otherwise the first and the last.
+COMMITS_MAX = 2
 
 
 @dataclass(frozen=True)
 class Outcome:
     result: Result
+    # The name of the run, which sorts by time.
+    run: str
+    tree: str
     commit: str
     # Whether the same test has failed before on the same commit.
     has_failed_before: bool
@@ -57,7 +63,7 @@ def commits_by_tree() -> dict[str, str]:
 
 
 def read_run(path: Path, commits: dict[str, str]) -> Iterator[tuple[str, Result]]:
-    """Returns the results of one file, each with its commit. The file may be cut short."""
+    """Returns the results of one file, each with its tree. The file may be cut short."""
     try:
         header, *lines = path.read_text().splitlines()
         run = json.loads(header)
@@ -66,25 +72,48 @@ def read_run(path: Path, commits: dict[str, str]) -> Iterator[tuple[str, Result]
             return
 
         for line in lines:
-            yield commits[run["tree"]], Result(**json.loads(line))
+            yield run["tree"], Result(**json.loads(line))
     except ValueError as error:
         print(f"ignoring the rest of {path.name}: {error}", file=sys.stderr)
 
 
-def newest_outcomes(directory: Path, commits: dict[str, str]) -> dict[str, Outcome]:
-    outcomes = {}
-    failures = set()
+def read_kept(path: Path, commits: dict[str, str]) -> Iterator[Outcome]:
+    """Returns the outcomes that an earlier call has kept, unless they belong to an earlier release."""
+    for number, line in enumerate(path.read_text().splitlines() if path.exists() else [], 1):
+        try:
+            kept = json.loads(line)
+            if commit := commits.get(kept["tree"]):
+                yield Outcome(Result(**kept["result"]), kept["run"], kept["tree"], commit, kept["has_failed_before"])
+        except (ValueError, KeyError, TypeError) as error:
+            sys.exit(f"{path}:{number} is not a result ({error}); restore the file from Git")
+
+
+def keep(path: Path, outcomes: list[Outcome]) -> None:
+    lines = [json.dumps(asdict(outcome)) for outcome in sorted(outcomes, key=lambda outcome: outcome.result.test)]
+    path.write_text("".join(f"{line}\n" for line in lines))
+
+
+def newest_outcomes(directory: Path, commits: dict[str, str], kept: Iterable[Outcome] = ()) -> dict[str, Outcome]:
+    outcomes = {outcome.result.test: outcome for outcome in kept}
     for path in sorted(directory.glob("*.jsonl")):
-        for commit, result in read_run(path, commits):
-            outcomes[result.test] = Outcome(result, commit, (result.test, commit) in failures)
-            if result.failed:
-                failures.add((result.test, commit))
+        for tree, result in read_run(path, commits):
+            before = outcomes.get(result.test)
+            if before and before.run > path.stem:
+                continue
+
+            has_failed = before is not None and before.tree == tree and (before.has_failed_before or before.result.failed > 0)
+            outcomes[result.test] = Outcome(result, path.stem, tree, commits[tree], has_failed)
     return outcomes
 
 
 def chosen_tests(arguments: str, scenarios: list[Scenario]) -> list[str]:
     steps = choose(parse_arguments(shlex.split(arguments)), lambda: scenarios, has_server=False)
     return [test for step in steps for test in [scenario.id for scenario in step.scenarios] or [step.name]]
+
+
+def name_commits(outcomes: list[Outcome]) -> str:
+    commits = list(dict.fromkeys(f"`{outcome.commit}`" for outcome in sorted(outcomes, key=lambda outcome: outcome.run)))
+    return ", ".join(commits) if len(commits) <= COMMITS_MAX else f"{len(commits)} commits from {commits[0]} to {commits[-1]}"
 
 
 def describe(check: str, tests: list[str], outcomes: dict[str, Outcome]) -> str:
@@ -109,8 +138,7 @@ def describe(check: str, tests: list[str], outcomes: dict[str, Outcome]) -> str:
     parts += [f"{number:,} {unit}" for unit, number in sorted(figures.items())]
 
     minutes = max(1, round(sum(outcome.result.seconds for outcome in ran) / 60))
-    commits = ", ".join(f"`{commit}`" for commit in sorted({outcome.commit for outcome in ran}))
-    return f"{', '.join(parts)}; {minutes:,} min; on {commits}"
+    return f"{', '.join(parts)}; {minutes:,} min; on {name_commits(ran)}"
 
 
 def fill(page: str, scenarios: list[Scenario], outcomes: dict[str, Outcome]) -> str:
@@ -152,11 +180,13 @@ def main() -> int:
     os.environ.update(OXKEEPER_TEST_PROFILE="dev", OXKEEPER_TEST_FEATURES="")
 
     scenarios = collect()
-    outcomes = newest_outcomes(records.directory(), commits_by_tree())
+    commits = commits_by_tree()
+    outcomes = newest_outcomes(records.directory(), commits, read_kept(Path(KEPT), commits))
     page = Path(PAGE)
     page.write_text(fill(page.read_text(encoding="utf-8"), scenarios, outcomes), encoding="utf-8")
 
     tests = chosen_tests("--full", scenarios)
+    keep(Path(KEPT), [outcomes[test] for test in tests if test in outcomes])
     missing = [test for test in tests if test not in outcomes or not outcomes[test].has_passed]
     print_missing(missing, scenarios, outcomes)
     print(f"# {len(tests) - len(missing)} of {len(tests)} steps and scenarios have passed; {PAGE} has the results")

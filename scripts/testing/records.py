@@ -13,6 +13,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 PAGE = "docs/testing.md"
+KEPT = "compat-tests/release/results.jsonl"
 
 
 @dataclass(frozen=True)
@@ -39,7 +40,7 @@ def obstacle() -> str:
     """Returns the reason why this run says nothing about the current commit, if there is one."""
     if os.environ.get("SERVER_CMD"):
         return "SERVER_CMD is set"
-    if git("status", "--porcelain", "--untracked-files=no", "--", ".", f":!{PAGE}"):
+    if git("status", "--porcelain", "--untracked-files=no", "--", ".", f":!{PAGE}", f":!{KEPT}"):
         return "there are uncommitted changes"
     return ""
 
