@@ -2,12 +2,13 @@
 # run.sh [CHECK...]: tests the Debian package under real systemd, in an emulated machine without a network.
 # A CHECK is a name from checks.sh, power_cuts, or the path of a script to run in the guest. The default is all names.
 #
-#   GUEST_OLD_PROGRAM     the program for the 1.1.0 package (default: compiled from Git)
-#   GUEST_ARM64_PROGRAM   tests this program in an arm64 guest, which has no Java server and no 1.1.0 package
+#   GUEST_OLD_PROGRAM     the program for the package of the last release (default: compiled from Git)
+#   GUEST_ARM64_PROGRAM   tests this program in an arm64 guest, which has no Java server and no earlier package
 # scenario: needs=oxkeeper,root,java,git,perl,qemu minutes=40 slow="emulates a machine without KVM, and compiles an earlier release"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
-HERE="$COMPAT/release/guest" OLD_RELEASE=487540e POWER_CUTS=2
+HERE="$COMPAT/release/guest" POWER_CUTS=2
+OLD_RELEASE="$(tail -n 1 "$COMPAT/release/releases.txt" | cut -c1-7)"
 begin guest 5400
 [[ $(id -u) = 0 && $(uname -m) = x86_64 ]] || { skip guest "needs root on x86_64"; exit; }
 grep -qx ID=debian /etc/os-release || { skip guest "needs Debian, whose kernel and ZooKeeper packages the guest uses"; exit; }
@@ -38,7 +39,7 @@ package() {
 package_old_release() {
     local program
     program="${GUEST_OLD_PROGRAM:-$("$COMPAT/stress/partial/programs.sh" "release-$OLD_RELEASE")}" &&
-        mkdir "$WORK/source" && git -C "$ROOT" archive $OLD_RELEASE | tar -xC "$WORK/source" &&
+        mkdir "$WORK/source" && git -C "$ROOT" archive "$OLD_RELEASE" | tar -xC "$WORK/source" &&
         package "$WORK/source" "${program% server}" old
 }
 
