@@ -100,14 +100,14 @@ class Member:
         """zxid -> digest of the tree, of those it keeps."""
         return dict(re.findall(r"^([0-9a-f]+): (-?\d+)$", self.word("hash"), re.M))
 
-    def committed(self, since, wait):
+    def committed(self, since, wait, beside_java):
         """zxid -> bytes of the logged transactions after `since` that this member has applied. Nothing unless it serves."""
         status = self.word("srvr", wait)
         applied = re.search(r"^Zxid: (\w+)", status, re.M)
         if not applied or read_mode(status) not in ("leader", "follower", "observer"):
             return {}
         try:
-            return {zxid: body for zxid, body in self.logged(since).items() if zxid <= int(applied.group(1), 16)}
+            return {zxid: body for zxid, body in self.logged(since, beside_java).items() if zxid <= int(applied.group(1), 16)}
         except OSError:
             # A fault has removed a file or the disk.
             return {}
@@ -117,7 +117,7 @@ class Member:
         names = (re.fullmatch(rf"{kind}\.([0-9a-f]+)", name) for name in os.listdir(f"{self.home}/data/version-2"))
         return sorted(int(name.group(1), 16) for name in names if name)
 
-    def logged(self, since):
+    def logged(self, since, beside_java):
         """zxid -> bytes of each transaction in the log files after a zxid."""
         records = {}
         firsts = self.zxids_of("log")
@@ -136,9 +136,9 @@ class Member:
                         break
                     records[zxid] = body
                 at += 12 + length + 1
-        if self.kind == "java":
-            # It keeps its logs when everything is copied to it, and lacks what others wrote meanwhile: the copy is a snapshot whose
-            # transaction is in no log of its own.
+        if beside_java:
+            # A SNAP sync leaves the old logs in place. Unless both sides run Oxkeeper, they may end with transactions that were
+            # never committed. The received snapshot is the one whose transaction is in none of this member's logs.
             since = max([since] + [zxid for zxid in self.zxids_of("snapshot") if zxid not in records])
         return {zxid: body for zxid, body in records.items() if zxid >= since}
 

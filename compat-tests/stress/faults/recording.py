@@ -56,6 +56,7 @@ class Transactions(threading.Thread):
         self.records: dict[int, set[bytes]] = {}
         self.collected_until: dict[int, int] = {}
         self.judged_until = 0
+        self.has_seen_java = False
         self.lock = threading.Lock()
         self.stopping = threading.Event()
 
@@ -65,8 +66,11 @@ class Transactions(threading.Thread):
 
     def collect(self, wait_s: float) -> None:
         with self.lock:
-            for member in self.members():
-                for zxid, record in sorted(member.committed(self.collected_until.get(member.n, 0), wait_s).items()):
+            members = self.members()
+            self.has_seen_java |= any(member.kind == "java" for member in members)
+            for member in members:
+                since = self.collected_until.get(member.n, 0)
+                for zxid, record in sorted(member.committed(since, wait_s, self.has_seen_java).items()):
                     self.records.setdefault(zxid, set()).add(record)
                     self.collected_until[member.n] = zxid
 
