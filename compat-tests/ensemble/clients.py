@@ -5,6 +5,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -105,7 +106,8 @@ def system(name, kinds, act, again=False):
         thread.join(120)
         text = open(f"{ensemble.folder}/{name}", errors="replace").read()
         assert code == 0 and not failed, f"code {code}, {failed}: {text[-3000:]}"
-        passed = sum(line.startswith("PASS") for line in text.splitlines())
+        passed = sum(int(count) for count in re.findall(r"(?m)^(\d+) passed, ", text))
+        assert passed, f"no step has run: {text[-3000:]}"
         check_everything(ensemble, [])
         return f"{passed} steps passed while {', '.join(done)}"
     finally:
