@@ -186,7 +186,8 @@ def same_as_java(kinds):
             assert not clickhouse.flags()
             version, (expected, on_java) = clickhouse.query("SELECT version()"), clickhouse.run_script()
         # The path and the data of each znode that the runs have left. The stats differ in their zxids and times.
-        tree = ensemble.trees()
+        # Each ClickHouse also names one znode after its random server id.
+        tree = re.sub(r"(?<=/clickhouse/sessions/zookeeper/)[0-9a-f-]{36}", "ID", ensemble.trees())
         left = {tuple(re.findall(rf"^/{root}(/(?!\S*probe).*) \w+$", tree, re.MULTILINE)) for root in ["java", *map("run-{}".format, range(len(runs)))]}
         assert len(left) == 1 and all(left), left
     for options, (results, requests) in zip(variants, runs):
