@@ -9,5 +9,5 @@ mod usage;
 pub use {control::*, files::*, processes::*, sockets::*, usage::*};
 
 pub fn os_version() -> Option<String> {
-    sysinfo::System::os_version()
+    sysinfo::System::os_version().ok()
 }

@@ -7,7 +7,7 @@ use sysinfo::UpdateKind::Always;
 use sysinfo::{Pid, Process, ProcessRefreshKind as Details, ProcessesToUpdate, System};
 
 pub(super) fn inspect<T>(pid: u32, details: Details, read: impl FnOnce(&Process) -> T) -> Option<T> {
-    let (mut system, pid) = (System::new(), Pid::from_u32(pid));
+    let (mut system, pid) = (System::new().ok()?, Pid::from_u32(pid));
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), false, details);
     system.process(pid).map(read)
 }
@@ -17,10 +17,11 @@ fn strings(texts: &[OsString]) -> Vec<String> {
 }
 
 pub fn processes() -> impl Iterator<Item = u32> {
-    let mut system = System::new();
-    system.refresh_processes_specifics(ProcessesToUpdate::All, false, Details::nothing());
-    let pids = Vec::from_iter(system.processes().keys().map(|pid| pid.as_u32()));
-    pids.into_iter().filter(|pid| *pid != std::process::id())
+    let pids = System::new().map(|mut system| {
+        system.refresh_processes_specifics(ProcessesToUpdate::All, false, Details::nothing());
+        Vec::from_iter(system.processes().keys().map(|pid| pid.as_u32()))
+    });
+    pids.unwrap_or_default().into_iter().filter(|pid| *pid != std::process::id())
 }
 
 pub fn parent(pid: u32) -> Option<u32> {

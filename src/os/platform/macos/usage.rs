@@ -56,7 +56,7 @@ pub fn open_fds() -> u64 {
 
 impl Memory {
     pub(crate) fn of_this_process() -> Self {
-        let mut system = System::new();
+        let Ok(mut system) = System::new() else { return Memory { limit: None, available: None } };
         system.refresh_memory();
         let known = |bytes: u64| (bytes > 0).then_some(bytes);
         Memory { limit: known(system.total_memory()), available: known(system.available_memory()) }
