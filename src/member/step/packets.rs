@@ -83,10 +83,8 @@ impl<S: SharedTree> Step<'_, S> {
                 writes.clear();
             }
 
-            // A server that stops or hands over takes no writes. A sync that was answered after a dropped write would seem to
-            // confirm it.
-            let yields = self.role.leading().is_some_and(|leading| matches!(leading.phase, Phase::Yielding { .. }));
-            let is_refused = packet.kind == kind::REQUEST && (*self.process == Process::Draining || yields);
+            // Syncs are dropped too. One that was answered after a dropped write would seem to confirm it (ORDER-2).
+            let is_refused = packet.kind == kind::REQUEST && self.drops_forwarded_writes();
             if is_refused || packets.peek().is_some_and(|next| is_implied_by(&packet, next)) {
                 continue;
             }
@@ -119,6 +117,13 @@ impl<S: SharedTree> Step<'_, S> {
             leading.confirm_rounds(&mut self.clients.leases, self.cx.now);
             self.apply_due();
         }
+    }
+
+    /// Whether this server stops, hands over or ends its role. That can begin in the middle of a learner's packets.
+    fn drops_forwarded_writes(&self) -> bool {
+        let hands_over = |leading: &Leading| matches!(leading.phase, Phase::HandingOver | Phase::Yielding { .. });
+
+        *self.process == Process::Draining || self.cx.ending.is_some() || self.role.leading().is_some_and(hands_over)
     }
 
     fn packets_from_leader(&mut self, packets: Vec<Packet>) {

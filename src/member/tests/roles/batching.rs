@@ -3,6 +3,8 @@
 use super::*;
 use crate::consensus::extension::{self, Extension, Field};
 use crate::consensus::zab::PROTOCOL;
+use crate::member::role::Phase;
+use crate::state::tree::Flip;
 
 fn announce(world: &mut World, link: LinkId, greeting: &Packet, fields: &[Field]) {
     let encoded = extension::attach(greeting.encode(), &Extension(fields.into()));
@@ -113,6 +115,40 @@ fn order_2_a_sync_keeps_its_place_in_a_batch_and_among_cumulative_commits() {
     packets.insert(2, packet(OpCode::SYNC, &Raw(b"\0\0\0\x01/".to_vec())));
     commit(&mut world, 3, packets);
     assert_eq!(commits(&world, 3), [(kind::COMMIT, 2, 2), (kind::SYNC, 0, 1), (kind::COMMIT, 3, 1)]);
+}
+
+/// A follower forwards a write and a sync together. Returns whether the write is proposed, and whether the sync is answered.
+fn write_and_sync(prepare: impl FnOnce(&mut World)) -> (bool, bool) {
+    let mut world = World::leader();
+    commit(&mut world, 2, vec![packet(OpCode::CREATE_SESSION, &TIMEOUT_MS)]);
+    prepare(&mut world);
+
+    let write = packet(OpCode::CREATE, &create_request("/next-", 2));
+    world.input(Input::Packets { link: 2, packets: vec![write, packet(OpCode::SYNC, &Raw(b"\0\0\0\x01/".to_vec()))] });
+
+    let is_proposed = world.member.role.history().last() == z(2);
+    if is_proposed {
+        world.fsync();
+        world.acknowledge(2);
+    }
+    (is_proposed, world.sent[&2].iter().any(|packet| packet.kind == kind::SYNC))
+}
+
+#[test]
+fn order_2_a_serving_leader_answers_a_sync_after_a_write() {
+    assert_eq!(write_and_sync(|_| {}), (true, true));
+}
+
+#[test]
+fn order_2_no_sync_is_answered_after_a_write_that_has_found_a_flipped_bit() {
+    let flip = |world: &mut World| assert!(world.shared.tree.borrow_mut().flip("/", Flip::Counter));
+
+    assert_eq!(write_and_sync(flip), (false, false));
+}
+
+#[test]
+fn order_2_no_sync_is_answered_after_a_reconfig_has_designated_another_leader() {
+    assert_eq!(write_and_sync(|world| world.leading().phase = Phase::HandingOver), (false, false));
 }
 
 #[test]
