@@ -26,7 +26,7 @@ pub fn run_one(arguments: &Arguments, seed: u64, options: Options) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(failure) => {
-            print_violation(arguments, &failure, options.mutant);
+            println!("{}", describe(arguments, &failure, options.mutant));
             ExitCode::FAILURE
         }
     }
@@ -34,7 +34,7 @@ pub fn run_one(arguments: &Arguments, seed: u64, options: Options) -> ExitCode {
 
 pub fn run_many(arguments: &Arguments, options: Options) -> ExitCode {
     let started = Instant::now();
-    let totals = collect_totals(arguments, options, started);
+    let (totals, violations) = collect_totals(arguments, options, started);
     let elapsed = started.elapsed();
 
     totals.print_counters();
@@ -48,24 +48,28 @@ pub fn run_many(arguments: &Arguments, options: Options) -> ExitCode {
     if options.traced {
         totals.print_model_summary();
     }
+
+    // A test's report shows only the end of the output.
+    violations.iter().for_each(|violation| println!("{violation}"));
     conclude(totals.passed, totals.failed + u64::from(lacks_coverage))
 }
 
-/// Runs the seeds, and prints violations and progress as they occur.
-fn collect_totals(arguments: &Arguments, options: Options, started: Instant) -> Totals {
+/// Runs the seeds, and prints their progress. Returns the totals and the violations.
+fn collect_totals(arguments: &Arguments, options: Options, started: Instant) -> (Totals, Vec<String>) {
     let mut totals = Totals::new(arguments.mode);
+    let mut violations = Vec::new();
     let mut last_progress = started;
 
     run_seeds(arguments, options, Limit::Seeds(arguments.seeds), |result| {
         totals.record(&result);
-        match result {
-            Ok(_) => {}
-            Err(failure) if arguments.keep_going => print_violation(arguments, &failure, options.mutant),
-            Err(failure) => {
+        if let Err(failure) = result {
+            let violation = describe(arguments, &failure, options.mutant);
+            violations.push(violation.clone());
+            if !arguments.keep_going {
                 print_last_events(&failure);
-                print_violation(arguments, &failure, options.mutant);
                 return ControlFlow::Break(());
             }
+            eprintln!("{violation}");
         }
 
         if last_progress.elapsed() > PROGRESS_INTERVAL {
@@ -74,7 +78,7 @@ fn collect_totals(arguments: &Arguments, options: Options, started: Instant) -> 
         }
         ControlFlow::Continue(())
     });
-    totals
+    (totals, violations)
 }
 
 fn print_last_events(failure: &Failure) {
@@ -84,10 +88,10 @@ fn print_last_events(failure: &Failure) {
     }
 }
 
-/// Prints the violation after the command that reproduces it.
-fn print_violation(arguments: &Arguments, failure: &Failure, mutant: Option<Mutant>) {
+/// The violation, after the command that reproduces it.
+fn describe(arguments: &Arguments, failure: &Failure, mutant: Option<Mutant>) -> String {
     let mode = format!("{:?}", arguments.mode_of(failure.seed, mutant)).to_lowercase();
     let mutant_flag = mutant.map(|mutant| format!(" --mutant {mutant:?}")).unwrap_or_default();
 
-    println!("scripts/simulate --mode {mode} --seed {}{mutant_flag}: {}", failure.seed, failure.what);
+    format!("scripts/simulate --mode {mode} --seed {}{mutant_flag}: {}", failure.seed, failure.what)
 }
