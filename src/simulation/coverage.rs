@@ -136,5 +136,5 @@ counters! {
     SlowElection = "mild: leader dies while round trips take over a second",
     MildElection = "mild: leader elected early",
     MildSilentDeath = "mild: client dies without closing its socket",
-    EarlyElectionTrade = "trade: lagging observer's client disconnected after an early election",
+    EarlyElectionTrade = "trade: lagging member's client disconnected after an early election",
 }

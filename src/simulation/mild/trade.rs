@@ -1,5 +1,6 @@
-//! The one trade that the mild mode accepts: an observer's lag jumps just before the leader falls silent. The voters cannot
-//! know of the lag yet, and elect early. The observer rejoins slowly, so its clients may have to reconnect.
+//! The one trade that the mild mode accepts: an observer or the leader itself begins to lag just before the leader falls
+//! silent. The voters cannot know of the lag yet, and elect early. That member rejoins slowly, so its clients may have to
+//! reconnect.
 //!
 //! The rule follows from the injected trouble and from the configured times. It asks no server for a reason.
 
@@ -11,12 +12,13 @@ use std::ops::Range;
 
 /// The heartbeats in which an observer misses an answer and reports that, and the leader passes it on to the voters.
 const HEARTBEATS_TO_REPORT: i64 = 6;
-/// The round trips in which an observer learns of the election, connects, synchronizes and renews its leases.
+/// The round trips in which the member learns of the election, connects, synchronizes and renews its leases.
 const ROUND_TRIPS_TO_REJOIN: i64 = 8;
 
 /// An injected pause of the leader, or a stall of all its links.
 #[derive(Debug, Clone, Copy)]
 pub struct Silence {
+    pub leader: usize,
     pub epoch: i64,
     pub since: i64,
     pub length_ms: i64,
@@ -35,10 +37,10 @@ pub struct Incident {
 
 #[derive(Debug)]
 pub struct Trade {
-    observer: usize,
+    member: usize,
     /// That of the silent leader.
     epoch: i64,
-    /// When a connection may close. It is empty if the observer can rejoin within a mild delay.
+    /// When a connection may close. It is empty if the member can rejoin within a mild delay.
     window: Range<i64>,
 }
 
@@ -49,11 +51,12 @@ impl Trade {
         let distance_ms = plan.mild.as_ref()?.round_trip_ms;
         let reported_at = lag.since + HEARTBEATS_TO_REPORT * health.heartbeat_ms + lag.outbound_ms + distance_ms;
 
-        let is_observer = lag.member >= plan.voters;
-        let is_unreported_jump = lag.growth_ms == 0 && silence.since < reported_at;
+        // An observer reports a lag while it grows. A silent leader shows nothing of its own.
+        let is_observers_jump = lag.member >= plan.voters && lag.growth_ms == 0;
+        let is_unreported = (is_observers_jump || lag.member == silence.leader) && silence.since < reported_at;
         // The voters count from the last heartbeat before the silence.
         let may_elect = silence.length_ms + health.heartbeat_ms >= health.leader_timeout_ms;
-        if !is_observer || !is_unreported_jump || !may_elect {
+        if !is_unreported || !may_elect {
             return None;
         }
 
@@ -62,7 +65,7 @@ impl Trade {
         // Every client and every lease outlasts a quarter of the session timeout.
         let mild_until = lag.since + i64::from(plan.session_timeout_ms) / 4;
 
-        Some(Trade { observer: lag.member, epoch: silence.epoch, window: mild_until..rejoined_at })
+        Some(Trade { member: lag.member, epoch: silence.epoch, window: mild_until..rejoined_at })
     }
 
     /// Only a closed connection is excused, and only if its client can keep its session.
@@ -70,7 +73,7 @@ impl Trade {
         let keeps_session = incident.harm == Harm::ConnectionClosed && incident.library.resumes_sessions();
         let follows_election = incident.epoch > self.epoch && self.window.contains(&incident.at);
 
-        keeps_session && follows_election && incident.server == self.observer
+        keeps_session && follows_election && incident.server == self.member
     }
 }
 
@@ -81,7 +84,7 @@ mod tests {
     use rand::SeedableRng;
 
     const LAG: Lag = Lag { member: 3, inbound_ms: 1_700, outbound_ms: 0, since: 10_000, growth_ms: 0 };
-    const SILENCE: Silence = Silence { epoch: 1, since: 10_350, length_ms: 1_400 };
+    const SILENCE: Silence = Silence { leader: 0, epoch: 1, since: 10_350, length_ms: 1_400 };
     const CLOSE: Incident =
         Incident { harm: Harm::ConnectionClosed, library: Library::Java, server: 3, at: 20_000, epoch: 2 };
 
@@ -97,6 +100,16 @@ mod tests {
     #[test]
     fn calm_1_a_client_of_the_lagging_observer_may_have_to_reconnect() {
         assert!(is_excused(LAG, SILENCE, CLOSE));
+    }
+
+    #[test]
+    fn calm_1_a_client_of_the_lagging_leader_may_have_to_reconnect() {
+        let lag = Lag { member: SILENCE.leader, growth_ms: 3_400, ..LAG };
+        let close = Incident { server: SILENCE.leader, ..CLOSE };
+
+        assert!(is_excused(lag, SILENCE, close));
+        assert!(!is_excused(lag, SILENCE, CLOSE), "it is another member's client");
+        assert!(!is_excused(lag, Silence { since: 11_200, ..SILENCE }, close), "the voters have seen the lag");
     }
 
     #[test]
@@ -141,7 +154,7 @@ mod tests {
     fn a_lag_that_the_voters_can_know_excuses_nothing() {
         assert!(!is_excused(Lag { growth_ms: 3_400, ..LAG }, SILENCE, CLOSE), "it grows slowly");
         assert!(!is_excused(LAG, Silence { since: 11_200, ..SILENCE }, CLOSE), "it was reported");
-        assert!(!is_excused(Lag { member: 1, ..LAG }, SILENCE, Incident { server: 1, ..CLOSE }), "it is a voter's");
+        assert!(!is_excused(Lag { member: 1, ..LAG }, SILENCE, Incident { server: 1, ..CLOSE }), "it is a follower's");
     }
 
     #[test]
