@@ -334,8 +334,11 @@ impl<F: DiskFile> OpenWatermark<F> {
         let mut watermark = Watermark::read_with(disk, dirs, |_, _| Origin::Original);
         watermark.log = Some((first, force_sync));
         watermark.links.retain(|link| reach_of(*link) < first);
+
         let before = watermark.last.map(|last| last.zxid).filter(|before| before.epoch() < first.epoch());
+        let before = before.filter(|before| !may_end_in_gap(disk, dirs, *before, first));
         watermark.links.extend(before.map(|before| (first, before)));
+
         let begin = || {
             let Ok(file) = disk.open_write(&path_in(dirs)) else { return watermark.write(disk, dirs) };
             // Write only the `Log` and `Link` lines, because other threads may be updating the rest.
@@ -376,6 +379,14 @@ impl<F: DiskFile> OpenWatermark<F> {
             .try_for_each(|first| Line::Log.write(&self.file, Some((first.0, CLOSED))))?;
         self.file.sync_data()
     }
+}
+
+/// Whether a snapshot may have transactions between `last`, where the logs end, and `next`. A Java server's SNAP sync leaves
+/// such a snapshot, and does not update the watermark.
+fn may_end_in_gap<D: Disk>(disk: &D, dirs: &Dirs, last: Zxid, next: Zxid) -> bool {
+    // The start of an epoch is not a transaction.
+    let is_between = |zxid: &Zxid| *zxid < next && zxid.counter() > 0;
+    dirs.snapshots_within(disk, last, next).map_or(true, |snapshots| snapshots.iter().any(is_between))
 }
 
 /// Lowers the watermark durably before the transactions after `zxid` are removed on purpose. Returns whether it was

@@ -469,6 +469,24 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_diff_does_not_span_the_sync_of_a_java_server_whose_snapshot_is_gone() {
+        for (synced, has_gap) in [(Zxid::new(4, 2), false), (Zxid::new(6, 0), false), (Zxid::new(4, 5), true)] {
+            let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+            dirs.open(&disk, true).expect("an empty disk");
+            let (peer, last) = (Zxid::new(4, 1), Zxid::new(6, 1));
+
+            snapshot(&disk, &dirs, Zxid::ZERO);
+            log(&disk, &dirs, &[peer, Zxid::new(4, 2)]);
+            snapshot(&disk, &dirs, synced);
+            log(&disk, &dirs, &[last]);
+            disk.remove(&dirs.snapshot_path(synced, Compression::None)).expect("it exists");
+
+            let found = crate::disk::between(&disk, &dirs, Default::default(), peer, last, |_, _| Ok(()));
+            assert_eq!(found.is_err(), has_gap, "{synced}");
+        }
+    }
+
     /// Apache ZooKeeper, which ignores the marker, has run on the directory since the sync was interrupted.
     #[test]
     fn logs_written_after_an_interrupted_snap_sync_stay() {
