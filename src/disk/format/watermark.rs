@@ -478,8 +478,8 @@ pub(super) fn epochs_changed<D: Disk>(disk: &D, dirs: &Dirs) {
     update(disk, dirs, Line::Epochs, epochs(disk, dirs));
 }
 
-/// To be called after a snapshot has become durable under its final name.
-pub(super) fn snapshot_completed<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) {
+/// To be called after a snapshot has become durable under its final name, and after older ones were set aside for it.
+pub(crate) fn snapshot_completed<D: Disk>(disk: &D, dirs: &Dirs, zxid: Zxid) {
     update(disk, dirs, Line::Snapshot, (zxid.0, 0));
     update(disk, dirs, Line::Identities, identities(disk, dirs));
 }

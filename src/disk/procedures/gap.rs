@@ -83,10 +83,15 @@ impl Gap {
             retire(disk, dirs, self.unfinished.chunks(1), |file| file.superseded_in(dirs))?;
         }
 
-        let Some(Tail { shared, cut, snapshots }) = self.tail else { return Ok(()) };
-        tracing::warn!(%shared, "SNAP sync: truncating the old log to this zxid; the leader lacks the later transactions");
-        snapshots.iter().try_for_each(|snapshot| set_aside(disk, &dirs.snapshots, &snapshot.name, CUT))?;
-        remove_after(disk, dirs, shared, cut, Truncated::default()).map(drop)
+        if let Some(Tail { shared, cut, snapshots }) = self.tail {
+            tracing::warn!(%shared, "SNAP sync: truncating the old log to this zxid; the leader lacks the later transactions");
+            snapshots.iter().try_for_each(|snapshot| set_aside(disk, &dirs.snapshots, &snapshot.name, CUT))?;
+            remove_after(disk, dirs, shared, cut, Truncated::default())?;
+        }
+
+        // The record counts only beside one of the snapshots that it names, and some of those may be gone now.
+        watermark::snapshot_completed(disk, dirs, self.zxid);
+        Ok(())
     }
 }
 

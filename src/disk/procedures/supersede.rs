@@ -487,6 +487,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_gap_stays_recorded_without_its_snapshot_after_two_unfinished_syncs() {
+        let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+        dirs.open(&disk, true).expect("an empty disk");
+        snapshot(&disk, &dirs, Zxid::ZERO);
+        log(&disk, &dirs, &[Zxid::new(1, 1)]);
+
+        let last = Zxid::new(2, 9);
+        for zxid in [Zxid::new(2, 3), Zxid::new(2, 6), last] {
+            crate::disk::begin_copy(&disk, &dirs, zxid).expect("the disk has space");
+            snapshot(&disk, &dirs, zxid);
+        }
+        end_history(&disk, &dirs, last, &Lineage::default()).expect("the disk has space");
+        disk.remove(&dirs.snapshot_path(last, Compression::None)).expect("it exists");
+
+        assert_eq!(dirs.list_snapshots(&disk).expect("the disk works").len(), 1);
+        assert_eq!(Vec::from_iter(watermark::Watermark::read(&disk, &dirs).syncs()), [last]);
+    }
+
     /// Apache ZooKeeper, which ignores the marker, has run on the directory since the sync was interrupted.
     #[test]
     fn logs_written_after_an_interrupted_snap_sync_stay() {
