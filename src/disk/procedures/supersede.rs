@@ -488,18 +488,22 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_stays_recorded_without_its_snapshot_after_two_unfinished_syncs() {
+    fn a_gap_stays_recorded_without_its_snapshot_after_two_others_were_set_aside() {
         let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
         dirs.open(&disk, true).expect("an empty disk");
-        snapshot(&disk, &dirs, Zxid::ZERO);
-        log(&disk, &dirs, &[Zxid::new(1, 1)]);
+        let (shared, last) = (Zxid::new(1, 1), Zxid::new(2, 9));
 
-        let last = Zxid::new(2, 9);
-        for zxid in [Zxid::new(2, 3), Zxid::new(2, 6), last] {
-            crate::disk::begin_copy(&disk, &dirs, zxid).expect("the disk has space");
-            snapshot(&disk, &dirs, zxid);
+        snapshot(&disk, &dirs, Zxid::ZERO);
+        log(&disk, &dirs, &[shared, Zxid::new(1, 2)]);
+        [Zxid::new(2, 3), Zxid::new(2, 6), last].into_iter().for_each(|zxid| snapshot(&disk, &dirs, zxid));
+
+        // The leader lacks the end of the log, so the two snapshots after it cannot stay.
+        let mut leaders = crate::lineage::Tracker::default();
+        for (before, zxid) in [(Zxid::ZERO, shared), (shared, Zxid::new(2, 1))] {
+            let header = crate::wire::proto::txn::TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time_ms: 0, op: 1 };
+            leaders.observe(before, &header);
         }
-        end_history(&disk, &dirs, last, &Lineage::default()).expect("the disk has space");
+        end_history(&disk, &dirs, last, &leaders.lineage(last)).expect("the disk has space");
         disk.remove(&dirs.snapshot_path(last, Compression::None)).expect("it exists");
 
         assert_eq!(dirs.list_snapshots(&disk).expect("the disk works").len(), 1);
