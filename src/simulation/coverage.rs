@@ -137,4 +137,5 @@ counters! {
     MildElection = "mild: leader elected early",
     MildSilentDeath = "mild: client dies without closing its socket",
     EarlyElectionTrade = "trade: lagging member's client disconnected after an early election",
+    NeedlessWaitTrade = "trade: members wait after a standalone run and a second mistake",
 }

@@ -115,7 +115,14 @@ impl Run {
         }
         self.reaches(OPERATOR_MS, &World::serves);
         let is_decided = |world: &World| world.serves() || world.needs_operator();
-        self.expect(RECOVERY_MS, &is_decided, "a member waits for the operator, and that protects no data")?;
+        if !self.reaches(RECOVERY_MS, &is_decided) {
+            let mut processes = self.world.nodes.iter().filter_map(|node| node.process.as_deref());
+            let is_explained = processes.any(|p| p.member.guard().is_some());
+            if !self.injector.allows_needless_wait() || !is_explained {
+                return Err("a member waits for the operator, and that protects no data");
+            }
+            self.world.reach(Situation::NeedlessWaitTrade);
+        }
 
         if self.world.serves() {
             self.world.reach(Situation::RecoveredAlone);

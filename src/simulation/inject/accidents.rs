@@ -82,10 +82,18 @@ impl Injector {
                 exceed_budget(world);
             }
             world.say(n, format_args!("has the accident {accident:?}"));
+            self.happened.push(accident);
             self.strike(world, n, accident);
         }
         self.take_copies(world);
         world.within(1, if happens { world.plan.accident_pause_ms } else { 200 }, Event::Inject(Action::Accident));
+    }
+
+    /// R6: after a standalone run and a second operator mistake, members may wait although no data is at risk.
+    pub fn allows_needless_wait(&self) -> bool {
+        let is_mistake = |accident: &&Accident| !matches!(accident, Accident::Damage(_) | Accident::ReadError);
+
+        self.happened.contains(&Accident::StandaloneRun) && self.happened.iter().filter(is_mistake).count() >= 2
     }
 
     fn take_copies(&mut self, world: &mut World) {

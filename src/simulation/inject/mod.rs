@@ -46,6 +46,8 @@ pub struct Injector {
     budget: Budget,
     /// How many accidents of the plan were tried.
     turn: usize,
+    /// Those that have happened.
+    happened: Vec<Accident>,
     /// For each member: an image of its disk, a copy of its files while it ran, and a mistake that is still to be corrected.
     images: Vec<Option<Image>>,
     live_copies: Vec<Option<LiveCopy>>,
@@ -85,6 +87,7 @@ impl Injector {
         Injector {
             budget: Budget::new(count),
             turn: 0,
+            happened: Vec::new(),
             images: vec![None; count],
             live_copies: vec![None; count],
             mistakes: vec![None; count],
