@@ -472,9 +472,11 @@ mod tests {
     #[test]
     fn a_diff_does_not_span_the_sync_of_a_java_server_whose_snapshot_is_gone() {
         for (synced, has_gap) in [(Zxid::new(4, 2), false), (Zxid::new(6, 0), false), (Zxid::new(4, 5), true)] {
-            let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+            let disk = SimDisk::new(1);
+            let dirs = Dirs::new(Path::new("/data"), None);
             dirs.open(&disk, true).expect("an empty disk");
-            let (peer, last) = (Zxid::new(4, 1), Zxid::new(6, 1));
+            let peer = Zxid::new(4, 1);
+            let last = Zxid::new(6, 1);
 
             snapshot(&disk, &dirs, Zxid::ZERO);
             log(&disk, &dirs, &[peer, Zxid::new(4, 2)]);
@@ -489,9 +491,11 @@ mod tests {
 
     #[test]
     fn a_gap_stays_recorded_without_its_snapshot_after_two_others_were_set_aside() {
-        let (disk, dirs) = (SimDisk::new(1), Dirs::new(Path::new("/data"), None));
+        let disk = SimDisk::new(1);
+        let dirs = Dirs::new(Path::new("/data"), None);
         dirs.open(&disk, true).expect("an empty disk");
-        let (shared, last) = (Zxid::new(1, 1), Zxid::new(2, 9));
+        let shared = Zxid::new(1, 1);
+        let last = Zxid::new(2, 9);
 
         snapshot(&disk, &dirs, Zxid::ZERO);
         log(&disk, &dirs, &[shared, Zxid::new(1, 2)]);

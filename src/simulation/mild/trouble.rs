@@ -170,7 +170,8 @@ fn stop(world: &mut World, kind: Interruption, target: Option<usize>, length_ms:
 }
 
 fn note_silent_leader(world: &mut World, length_ms: i64) {
-    let (leader, epoch) = (world.history.newest_leader(), world.history.newest_epoch());
+    let leader = world.history.newest_leader();
+    let epoch = world.history.newest_epoch();
     let silence = Silence { leader, epoch, since: world.now, length_ms };
 
     if let Some(trade) = world.delays.lag.and_then(|lag| Trade::of(&world.plan, lag, silence)) {

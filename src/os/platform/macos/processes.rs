@@ -7,7 +7,9 @@ use sysinfo::UpdateKind::Always;
 use sysinfo::{Pid, Process, ProcessRefreshKind as Details, ProcessesToUpdate, System};
 
 pub(super) fn inspect<T>(pid: u32, details: Details, read: impl FnOnce(&Process) -> T) -> Option<T> {
-    let (mut system, pid) = (System::new().ok()?, Pid::from_u32(pid));
+    let mut system = System::new().ok()?;
+    let pid = Pid::from_u32(pid);
+
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), false, details);
     system.process(pid).map(read)
 }
