@@ -6,8 +6,9 @@
 //! shortly after Apache ZooKeeper would have closed the connections, whatever their session timeouts:
 //!
 //! - After a broken link, that is at once. The member first gets some time to rejoin.
-//! - After silence, that is when `syncLimit` has passed. The same holds after an early election, which Apache ZooKeeper
-//!   would not have begun.
+//! - After silence, that is when `syncLimit` has passed since the last proof of a leader.
+//! - After an early election, which Apache ZooKeeper would not have begun, that is when `syncLimit` has passed since the
+//!   old leader's last packet. On a slow link, that packet arrives seconds after the last proof.
 //!
 //! A member that is synchronizing or writing its files is about to serve, so it always has until `syncLimit`.
 
@@ -30,7 +31,7 @@ pub(in crate::member) struct Facts {
     pub activity: Activity,
     /// A voter reports that it serves.
     pub others_serve: bool,
-    /// This member has had no proof of a leader for `syncLimit`.
+    /// `syncLimit` has passed since [`HoldWatch::silent_since_ms`].
     pub is_past_sync_limit: bool,
     pub voters: Voters,
 }
@@ -43,6 +44,8 @@ pub(in crate::member) struct HoldWatch {
     /// An Apache ZooKeeper voter has answered that it leads. It sends no report on whether it serves.
     has_stock_leader: bool,
     has_left_early: bool,
+    /// The last contact with the leader or, on the leader, with a quorum.
+    contact_ms: i64,
     /// For how long the current hold has been futile, in total.
     futile_ms: i64,
     ticked_ms: i64,
@@ -50,8 +53,16 @@ pub(in crate::member) struct HoldWatch {
 
 impl HoldWatch {
     pub fn new(me: ServerId, times: HealthTimes) -> Self {
-        let heard_ms = BTreeMap::new();
-        HoldWatch { me, times, heard_ms, has_stock_leader: false, has_left_early: false, futile_ms: 0, ticked_ms: 0 }
+        HoldWatch {
+            me,
+            times,
+            heard_ms: BTreeMap::new(),
+            has_stock_leader: false,
+            has_left_early: false,
+            contact_ms: 0,
+            futile_ms: 0,
+            ticked_ms: 0,
+        }
     }
 
     /// This member begins to serve.
@@ -68,6 +79,16 @@ impl HoldWatch {
     /// This member leaves its leader before `syncLimit`, because the voters have replaced that leader.
     pub fn note_early_election(&mut self) {
         self.has_left_early = true;
+    }
+
+    /// Runs with each heartbeat while this member serves.
+    pub fn note_contact(&mut self, contact_ms: i64) {
+        self.contact_ms = contact_ms;
+    }
+
+    /// The time from which `syncLimit` counts, if the last proof of a leader dates from `proven_ms`.
+    pub fn silent_since_ms(&self, proven_ms: i64) -> i64 {
+        if self.has_left_early { proven_ms.max(self.contact_ms) } else { proven_ms }
     }
 
     /// Runs with each heartbeat of a hold. Returns the reason if the hold must end.
@@ -114,6 +135,7 @@ mod tests {
     /// Server 1 of five voters, which has had its last proof at the time 0.
     struct Hold {
         since_ms: i64,
+        contact_ms: i64,
         activity: Activity,
         others_serve: bool,
         heard: &'static [ServerId],
@@ -123,6 +145,7 @@ mod tests {
 
     const CUT_OFF: Hold = Hold {
         since_ms: 0,
+        contact_ms: 0,
         activity: Activity::Voting,
         others_serve: false,
         heard: &[],
@@ -135,6 +158,7 @@ mod tests {
     /// When the hold ends, if it does within a minute.
     fn end_ms(hold: Hold) -> Option<i64> {
         let mut watch = HoldWatch::new(1, TIMES);
+        watch.note_contact(hold.contact_ms);
         if hold.is_early {
             watch.note_early_election();
         }
@@ -144,7 +168,7 @@ mod tests {
             let facts = Facts {
                 activity: hold.activity,
                 others_serve: hold.others_serve,
-                is_past_sync_limit: now_ms >= SYNC_LIMIT_MS,
+                is_past_sync_limit: now_ms >= watch.silent_since_ms(0) + SYNC_LIMIT_MS,
                 voters: Voters::majority(1..=5),
             };
             watch.tick(&facts, now_ms).is_some()
@@ -177,6 +201,14 @@ mod tests {
         for hold in [CUT_OFF, LEFT_OUT] {
             assert_eq!(end_ms(Hold { since_ms: 1_000, is_early: true, ..hold }), Some(SYNC_LIMIT_MS));
         }
+    }
+
+    #[test]
+    fn after_an_early_election_the_sync_limit_counts_from_the_old_leaders_last_packet() {
+        let lagging = Hold { since_ms: 4_000, contact_ms: 3_000, activity: Activity::Joining, ..LEFT_OUT };
+
+        assert_eq!(end_ms(Hold { is_early: true, ..lagging }), Some(13_400));
+        assert_eq!(end_ms(lagging), Some(10_400), "a member that has fallen behind gets no more time");
     }
 
     #[test]

@@ -205,11 +205,12 @@ impl View<'_> {
             Role::Connecting(..) if !self.is_blocked => Activity::Dialling,
             _ => Activity::Joining,
         };
+        let silent_since_ms = self.quorum.hold_watch.silent_since_ms(self.current_ms());
 
         hold_watch::Facts {
             activity,
             others_serve: self.quorum.reports.serving_epoch(self.now.ms()) > 0,
-            is_past_sync_limit: self.now.silence_ms(self.current_ms()) >= self.settings.times.sync_ms,
+            is_past_sync_limit: self.now.silence_ms(silent_since_ms) >= self.settings.times.sync_ms,
             voters: Voters::of(self.quorum.membership.active()),
         }
     }

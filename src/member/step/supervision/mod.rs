@@ -183,6 +183,7 @@ impl<S: SharedTree> Step<'_, S> {
             && let Some(quorum) = self.quorum
         {
             let me = quorum.me;
+            quorum.hold_watch.note_contact(facts.heard_ms);
             match quorum.failover.tick(&facts, &quorum.reports, self.cx.now) {
                 Some(Verdict::Superseded) => {
                     quorum.hold_watch.note_early_election();
