@@ -155,7 +155,8 @@ impl Arbiter {
         state.never_seen = Vec::from_iter(newcomers.iter().copied());
 
         let standalone = state.standalone_writes_after(last).filter(|_| !mutant::is(Mutant::StandaloneRunIgnored));
-        let described = recorded.up_to(standalone.unwrap_or(Zxid(i64::MAX))).merged(&data.lineage());
+        let before_run = recorded.up_to(standalone.unwrap_or(Zxid(i64::MAX)));
+        let described = before_run.merged(&data.lineage());
         let disputes = Disputes::new(state.disputed.filter(|_| loss.is_none()));
         let commitment = commitment::Commitment::new(markers.committed, data, described.is_some(), standalone);
         let finding = match loss {
@@ -166,7 +167,9 @@ impl Arbiter {
 
         state.lineage = described.unwrap_or_else(|| data.lineage());
         if let Some(after) = standalone {
-            state.lineage = state.lineage.with_standalone_runs(after, &state.standalone_runs, data.digest());
+            // Only the record identifies the last transaction before the run. Another member's run may end at that zxid.
+            let with_runs = state.lineage.with_standalone_runs(after, &state.standalone_runs, data.digest());
+            state.lineage = with_runs.merged(&before_run).unwrap_or(with_runs);
         }
         let run = |after| StandaloneRun { after, has_writes: data.last_write().zxid > after, is_outranked: false };
 

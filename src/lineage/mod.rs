@@ -291,6 +291,12 @@ impl Lineage {
             }
             merged.push(entry);
         }
+
+        // An entry that was shortened has lost the hash of its last transaction, which the other side may have.
+        for entry in merged.entries.iter_mut().filter(|entry| entry.last_id.is_none()) {
+            let mut known = self.entries.iter().chain(&other.entries).filter(|it| it.last == entry.last);
+            entry.last_id = known.find_map(|it| it.last_id);
+        }
         Some(Lineage::new(merged.entries)?.in_generation(merged.generation))
     }
 

@@ -83,6 +83,22 @@ fn a_standalone_run_continues_only_the_history_before_it() {
 }
 
 #[test]
+fn a_run_that_ends_where_another_begins_is_a_fork() {
+    let recorded = of(&[(1, 1, 3)]);
+    let logged = of(&[(1, 1, 4)]);
+    let later_run = logged.clone().with_standalone_runs(Zxid::new(1, 3), &[], 7).merged(&recorded).unwrap();
+
+    let rival = [(Zxid::new(1, 1), 1), (Zxid::new(1, 2), 2), (Zxid::new(1, 3), 2)];
+    let earlier_run = observed(&rival, 0).with_standalone_runs(Zxid::new(1, 1), &[], 8);
+
+    // The arbiter merges its record with the log again for each summary.
+    for lineage in [later_run.merged(&logged).unwrap(), later_run] {
+        assert_eq!(lineage.relation_to(&earlier_run), Relation::Forked(Zxid::new(1, 1)));
+        assert_eq!(lineage.relation_to(&recorded), Relation::Contains);
+    }
+}
+
+#[test]
 fn a_standalone_run_on_an_empty_tree_is_recognized_without_its_log() {
     let transactions = history(&[(0, 1, 6)]);
     let run = observed(&transactions, 6).with_standalone_runs(Zxid::ZERO, &[], 7);
