@@ -210,10 +210,16 @@ impl Site {
         }
 
         self.now_ms += 1;
-        self.ledger.has_snapshot |= HOSTS.into_iter().any(|n| self.history(n).is_from_snapshot);
+        self.note_snapshots();
         self.before = HOSTS.map(|n| self.history(n).writes);
         self.settle();
+        self.note_snapshots();
         self.check();
+    }
+
+    /// A snapshot comes from the step itself, or from a SNAP sync while the members settle.
+    fn note_snapshots(&mut self) {
+        self.ledger.has_snapshot |= HOSTS.into_iter().any(|n| self.history(n).is_from_snapshot);
     }
 
     fn start_standalone(&mut self, n: usize) {
