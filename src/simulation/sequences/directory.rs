@@ -20,6 +20,8 @@ pub struct History {
     pub writes: Transactions,
     /// The tree was loaded from a snapshot, and no epoch has begun since. Only the records identify its transactions.
     pub is_from_snapshot: bool,
+    /// The transactions up to this one are in no log.
+    snapshot_zxid: Zxid,
 }
 
 impl History {
@@ -39,6 +41,7 @@ impl History {
             all: self.all | 1 << number,
             writes: self.writes | Transactions::from(is_write) << number,
             is_from_snapshot: self.is_from_snapshot && header.zxid().counter() > 1,
+            snapshot_zxid: self.snapshot_zxid,
             headers: Rc::new(self.headers.iter().cloned().chain([header]).collect()),
         }
     }
@@ -56,7 +59,7 @@ impl History {
         tracker.last_time_ms = self.tracker.last_time_ms;
         tracker.learn_last_write(self.last_write(), self.zxid(), self.zxid());
 
-        History { tracker: tracker.into(), is_from_snapshot: true, ..self.clone() }
+        History { tracker: tracker.into(), is_from_snapshot: true, snapshot_zxid: self.zxid(), ..self.clone() }
     }
 
     pub fn has_zxid(&self, zxid: Zxid) -> bool {
@@ -65,6 +68,12 @@ impl History {
 
     pub fn contains(&self, other: &History) -> bool {
         other.all & !self.all == 0
+    }
+
+    /// Whether `other` lacks one of these transactions, and the logs of one side do not reach back to the first of them.
+    pub fn has_hidden_fork_from(&self, other: &History) -> bool {
+        let first_lacked = self.headers.iter().find(|header| other.all >> header.client_id & 1 == 0);
+        first_lacked.is_some_and(|header| header.zxid() <= self.snapshot_zxid.max(other.snapshot_zxid))
     }
 
     pub fn has_writes_of(&self, other: &History) -> bool {

@@ -3,6 +3,7 @@
 
 use super::directory::{History, Transactions};
 use super::site::{Action, HOSTS, Mode, Site, Step};
+use crate::arbiter::Data;
 use hashbrown::HashSet;
 
 /// The beginnings of the rows of "What is not detected" in `docs/self-healing.md`.
@@ -162,8 +163,9 @@ impl Site {
             return;
         }
 
+        let lacks_proof = self.ledger.may_lack_proof() && before.has_hidden_fork_from(&directory.history);
         match () {
-            () if self.ledger.java[n] => self.ledger.accepted_loss = Some(UNRECORDED),
+            () if self.ledger.java[n] || lacks_proof => self.ledger.accepted_loss = Some(UNRECORDED),
             () if self.ledger.has_unmarked_run => self.ledger.accepted_loss = Some(UNMARKED),
             () => self.ledger.violate("R5: a member gives up writes, and does not keep them"),
         }
@@ -234,12 +236,15 @@ impl Site {
         tried.insert(site.shape_with(HOSTS.map(|m| running.contains(&m)))).then_some(())?;
         others.clone().for_each(|m| site.take(Step(Action::Start, m)));
 
-        let may_fail = self.ledger.has_unmarked_run || self.ledger.has_moved_clock && self.ledger.has_choice;
-        if !may_fail
-            && !others
-                .chain([n])
-                .all(|m| site.hosts[m].leader.is_some() && site.history(m).has_writes_of(self.history(n)))
-        {
+        // The row "`recover` prefers another member's unrelated data" of "What is not detected".
+        let chosen = self.history(n);
+        let seems_newer = |other: &History| other.zxid() > chosen.zxid() && chosen.has_hidden_fork_from(other);
+        let is_mistaken = self.ledger.may_lack_proof() && others.clone().any(|m| seems_newer(self.history(m)));
+
+        let has_wrong_clock = self.ledger.has_moved_clock && self.ledger.has_choice;
+        let may_fail = self.ledger.has_unmarked_run || has_wrong_clock || is_mistaken;
+        let serves_chosen = |m: usize| site.hosts[m].leader.is_some() && site.history(m).has_writes_of(chosen);
+        if !may_fail && !others.chain([n]).all(serves_chosen) {
             site.ledger.violate("R2, R4: after the guard's `recover`, a member does not serve the chosen writes");
         }
         Some(site)

@@ -323,7 +323,8 @@ impl Site {
         self.ask(n, |arbiter, facts| arbiter.sync_begins(facts, is_diff));
 
         // The model has no fingerprints. A real learner finds this at NEWLEADER, and begins a dispute.
-        let lacks_proof = self.ledger.may_lack_proof() && (own.is_from_snapshot || theirs.is_from_snapshot);
+        let is_hidden = own.is_from_snapshot || theirs.is_from_snapshot || own.has_hidden_fork_from(&theirs);
+        let lacks_proof = self.ledger.may_lack_proof() && is_hidden;
         let is_disputed = is_diff && !theirs.contains(&own) && lacks_proof;
 
         // Without a record of a standalone run, only the digests show that.
