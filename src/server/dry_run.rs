@@ -206,15 +206,22 @@ fn try_ports(endpoints: &[Endpoint], in_use: Option<&Dirs>) -> Result<(), Server
 
 /// Binds without listening, which fails on a port in use and disturbs no other program.
 fn try_port(address: SocketAddr, in_use: Option<&Dirs>) -> io::Result<()> {
-    match socket_at(address) {
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => match process_scan::listener(address.port()) {
-            owner if in_use.is_some_and(|dirs| owner.is_none_or(|pid| process_scan::is_server_of(pid, dirs))) => Ok(()),
-            Some(pid) => Err(io::Error::other(format!("{error}, by process {pid}"))),
-            None => Err(io::Error::other(format!(
-                "{error}; if it is another user's server on this data, run the check as that user"
-            ))),
-        },
-        opened => opened.map(drop),
+    let error = match socket_at(address) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => error,
+        opened => return opened.map(drop),
+    };
+
+    // Members on one host may have the same port number at different addresses.
+    let is_in_the_way = |(ip, _): &(IpAddr, u32)| overlap(SocketAddr::new(*ip, address.port()), address);
+    let mut owners = process_scan::listeners(address.port()).into_iter().filter(is_in_the_way).map(|(_, pid)| pid);
+
+    let is_own = |pid: u32| in_use.is_some_and(|dirs| process_scan::is_server_of(pid, dirs));
+    match owners.find(|pid| !is_own(*pid)) {
+        Some(pid) => Err(io::Error::other(format!("{error}, by process {pid}"))),
+        None if in_use.is_some() => Ok(()),
+        None => Err(io::Error::other(format!(
+            "{error}; if it is another user's server on this data, run the check as that user"
+        ))),
     }
 }
 
@@ -285,5 +292,35 @@ pub(super) fn assert_dry_run_fails_too(config: &Config, refusal: Option<&ServerE
     if let Some(refusal) = refusal.filter(|_| !crate::disk::FolderLock::is_taken(&dirs.snapshots)) {
         let result = dry_run_recovery(config, false).and_then(|data| dry_run_settings(&data.config, false));
         assert!(result.is_err(), "oxkeeper check accepts what a start refuses: {refusal}");
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+    use std::os::fd::OwnedFd;
+    use std::process::{Command, Stdio};
+
+    #[test]
+    fn the_owner_of_a_port_is_found_by_its_address() {
+        let first = TcpListener::bind("127.0.77.1:0").unwrap();
+        let port = first.local_addr().unwrap().port();
+        // Java listens on an IPv6 socket if the host has IPv6.
+        let second =
+            TcpListener::bind(("::ffff:127.0.77.2", port)).or_else(|_| TcpListener::bind(("127.0.77.2", port)));
+
+        // Each process holds one socket, and exits when its stdin closes.
+        let holders = [first, second.unwrap()].map(|socket| {
+            let address = socket.local_addr().unwrap();
+            let holder = Command::new("cat").stdin(Stdio::piped()).stdout(OwnedFd::from(socket)).spawn().unwrap();
+            (SocketAddr::new(address.ip().to_canonical(), address.port()), holder)
+        });
+        let errors = holders.each_ref().map(|(address, _)| try_port(*address, None).unwrap_err().to_string());
+
+        for ((_, mut holder), error) in holders.into_iter().zip(errors) {
+            holder.wait().unwrap();
+            assert!(error.ends_with(&format!("by process {}", holder.id())), "{error}");
+        }
     }
 }

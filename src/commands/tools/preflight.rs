@@ -282,8 +282,8 @@ fn java_value<'a>(system: &'a SystemProperties, key: &str) -> Option<&'a str> {
 fn is_served_by_root(config: &Config) -> bool {
     let ports = [config.client_port, config.secure_client_port].into_iter().flatten();
     ports
-        .filter_map(process_scan::listener)
-        .any(|pid| process_scan::is_server(pid) && process_scan::user_of(pid) == Some(0))
+        .flat_map(process_scan::listeners)
+        .any(|(_, pid)| process_scan::is_server(pid) && process_scan::user_of(pid) == Some(0))
 }
 
 /// The server's user, if it is not the caller and the caller can take its permissions.

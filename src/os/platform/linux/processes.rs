@@ -1,7 +1,9 @@
 //! Other processes, as far as `/proc` shows them to this user.
 
 use crate::os::platform::{identity, small_file};
+use std::collections::HashMap;
 use std::fs;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 /// The effective user id of a process. The owner of its /proc entries does not tell, because root also owns those of a
@@ -11,20 +13,37 @@ pub fn user_of(pid: u32) -> Option<u32> {
     status.lines().find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().nth(1))?.parse().ok()
 }
 
-/// The process that listens on a TCP port, if this user may inspect it.
-pub fn listener(port: u16) -> Option<u32> {
+/// The addresses at which other processes listen on a TCP port, each with its process, if this user may inspect it.
+pub fn listeners(port: u16) -> Vec<(IpAddr, u32)> {
     const LISTEN: &str = "0A";
     let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default());
     let sockets = tables.iter().flat_map(|table| table.lines()).filter_map(|line| {
         let fields: Vec<_> = line.split_whitespace().collect();
-        let listens = fields.get(1)?.ends_with(&format!(":{port:04X}")) && *fields.get(3)? == LISTEN;
-        fields.get(9).filter(|_| listens).map(|inode| PathBuf::from(format!("socket:[{inode}]")))
+        let address = fields.get(1)?.strip_suffix(&format!(":{port:04X}"))?;
+        let link = PathBuf::from(format!("socket:[{}]", fields.get(9)?));
+        (fields[3] == LISTEN).then_some((link, table_address(address)?))
     });
-    let sockets: Vec<_> = sockets.collect();
-    processes().find(|pid| {
-        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|target| sockets.contains(&target)))
-    })
+    let sockets = HashMap::<_, _>::from_iter(sockets);
+
+    let mut found = Vec::new();
+    for pid in processes().filter(|_| !sockets.is_empty()) {
+        let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        found.extend(descriptors.filter_map(|entry| Some((*sockets.get(&fs::read_link(entry.path()).ok()?)?, pid))));
+    }
+    found
+}
+
+/// An address in `/proc/net/tcp` or `tcp6`, which print each 32-bit word in the host's byte order.
+fn table_address(hex: &str) -> Option<IpAddr> {
+    let mut bytes = Vec::new();
+    for start in (0..hex.len()).step_by(8) {
+        bytes.extend(u32::from_str_radix(hex.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
+    }
+
+    match <[u8; 4]>::try_from(bytes) {
+        Ok(bytes) => Some(IpAddr::from(bytes)),
+        Err(bytes) => Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical()),
+    }
 }
 
 /// The ids of all processes except this one.

@@ -1,6 +1,7 @@
 //! Other processes. Their open files come from `lsof`, which is part of macOS.
 
 use std::ffi::{OsStr, OsString};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use sysinfo::UpdateKind::Always;
@@ -63,9 +64,23 @@ pub fn has_other_writer(_path: &Path) -> bool {
     false
 }
 
-pub fn listener(port: u16) -> Option<u32> {
-    let pids = lsof(["-t", "-sTCP:LISTEN", &format!("-iTCP:{port}")])?;
-    pids.lines().filter_map(|pid| pid.parse().ok()).find(|pid| *pid != std::process::id())
+pub fn listeners(port: u16) -> Vec<(IpAddr, u32)> {
+    // One field a line: the process id, then each of its sockets, such as `*:2181` or `[::1]:2181`.
+    let fields = lsof(["-Fpn", "-sTCP:LISTEN", &format!("-iTCP:{port}")]).unwrap_or_default();
+    let mut found = Vec::new();
+    let mut owner = None;
+
+    for field in fields.lines().filter_map(|line| line.split_at_checked(1)) {
+        match field {
+            ("p", pid) => owner = pid.parse().ok().filter(|pid| *pid != std::process::id()),
+            ("n", name) => {
+                let ip = name.parse().map_or(Ipv6Addr::UNSPECIFIED.into(), |address: SocketAddr| address.ip());
+                found.extend(owner.map(|pid| (ip.to_canonical(), pid)));
+            }
+            _ => {}
+        }
+    }
+    found
 }
 
 pub(crate) fn has_open(pid: u32, path: &Path) -> bool {
