@@ -15,7 +15,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long the members may take to follow the new leader.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Ends the message if a server has not authorized the caller.
-const AUTH_HINT: &str = "; use --auth or OXKEEPER_AUTH with an identity that has all permissions on / (not SASL)";
+const AUTH_HINT: &str =
+    "; use --auth or OXKEEPER_AUTH with a super user, or an identity that has all permissions on / (not SASL)";
 /// Ends the message if a server does not know the caller's address as that of a member's host.
 const HOST_HINT: &str = "; behind NAT, a member recognizes only its own host. Run the command there, or use --auth or \
                          OXKEEPER_AUTH with an administrator";

@@ -143,8 +143,10 @@ impl<'a> Plan<'a> {
     ) -> Result<(), Failure> {
         let (name, common) = (other.name.display(), theirs.last.min(chosen.last));
         if let Some(after) = other.files.standalone_after() {
-            self.warnings
-                .push(format!("{name}: what a standalone server wrote after {after} is not in the chosen data"));
+            self.warnings.push(format!(
+                "{name}: what a standalone server wrote after {after} is not in the chosen data. Such writes do not \
+                 count in the comparison; to keep them, run `oxkeeper recover` on that member alone"
+            ));
             return Ok(());
         }
         let ours = chosen.files.header_up_to(&RealDisk, common);
