@@ -68,10 +68,15 @@ impl Run {
             }
         }
 
+        let installed = self.world.report.copies;
+        self.run_for(FAULT_MS);
+
         // The next epoch may have to wait for a snapshot to be sent and written.
-        let mut size = self.world.plan.size;
-        let sync_ms = size.tree_ms() + size.job_ms(&Job::InstallSnapshot(Zxid::ZERO, Box::default()));
-        self.run_for(FAULT_MS + if self.world.plan.settings.force_snapshot_sync { sync_ms } else { 0 });
+        let has_snap_sync = self.world.report.copies > installed || self.processes().any(|p| p.disk.has_new_snapshot());
+        if has_snap_sync || self.world.plan.settings.force_snapshot_sync {
+            let mut size = self.world.plan.size;
+            self.run_for(size.tree_ms() + size.job_ms(&Job::InstallSnapshot(Zxid::ZERO, Box::default())));
+        }
         if self.world.history.newest_epoch() == epoch {
             self.world.fail(leader, format_args!("SICK-1: still leads after {FAULT_MS} ms of silence of kind {how}"));
         }

@@ -87,6 +87,11 @@ impl DiskThreads {
         self.is_syncing
     }
 
+    /// Whether the leader's snapshot is arriving, or waits to be written.
+    pub fn has_new_snapshot(&self) -> bool {
+        self.incoming.is_some() || self.received.is_some()
+    }
+
     /// Closes the open log file. No record may be queued.
     pub(super) fn roll(&mut self) -> Result<(), StoreError> {
         self.log.flush(&[], |_| {})
