@@ -295,7 +295,7 @@ pub(super) fn assert_dry_run_fails_too(config: &Config, refusal: Option<&ServerE
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use std::net::TcpListener;
@@ -304,7 +304,9 @@ mod tests {
 
     #[test]
     fn the_owner_of_a_port_is_found_by_its_address() {
-        let first = TcpListener::bind("127.0.77.1:0").unwrap();
+        let Ok(first) = TcpListener::bind("127.0.77.1:0") else {
+            return eprintln!("skipped: this host has only one loopback address");
+        };
         let port = first.local_addr().unwrap().port();
         // Java listens on an IPv6 socket if the host has IPv6.
         let second =
