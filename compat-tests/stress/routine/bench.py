@@ -122,7 +122,7 @@ async def take_turn(options: argparse.Namespace, kind: str, program: Program, si
 
 def main() -> int:
     options = arguments()
-    if obstacle := network.obstacle() or meter.obstacle():
+    if obstacle := network.obstacle():
         sys.exit(obstacle)
 
     if "oxkeeper" in options.servers and not options.oxkeeper:
@@ -131,6 +131,10 @@ def main() -> int:
         sys.orig_argv += ["--oxkeeper", options.oxkeeper]
     servers = [(kind, programs.java(*JVM_FLAGS) if kind == "java" else programs.oxkeeper(vars(options)[kind])) for kind in options.servers]
     sandbox.enter()
+
+    meter.mount_tracefs()
+    if obstacle := meter.obstacle():
+        sys.exit(obstacle)
 
     sites = [Site(znodes=options.znodes[0], old_files=count) for count in options.old_files]
     sites += [Site(znodes=count, old_files=options.old_files[0]) for count in options.znodes[1:]]

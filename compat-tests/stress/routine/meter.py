@@ -5,14 +5,17 @@ import os
 import platform
 import signal
 import struct
+import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness import sandbox
 from harness.server import Server
 from stress.summary.processes import cpu_seconds_without_jit
 
-TRACEPOINTS = [Path(f"/sys/kernel/tracing/events/syscalls/sys_enter_{call}/id") for call in ("fsync", "fdatasync", "syncfs")]
+TRACEFS = Path("/sys/kernel/tracing")
+TRACEPOINTS = [TRACEFS / f"events/syscalls/sys_enter_{call}/id" for call in ("fsync", "fdatasync", "syncfs")]
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}.get(platform.machine(), -1)
 # Of perf_event_attr: the type, size, config and flags.
 ATTRIBUTES = struct.Struct("IIQ24xQ16x")
@@ -46,12 +49,19 @@ def open_counter(tracepoint: Path, pid: int) -> int:
     return counter
 
 
+def mount_tracefs() -> None:
+    """Containers and small virtual machines often lack this mount. `obstacle` reports a failure."""
+    assert sandbox.is_entered(), "the mount would change the host"
+    if not TRACEFS.is_mount():
+        subprocess.run(["mount", "-t", "tracefs", "tracefs", TRACEFS], check=False)
+
+
 def obstacle() -> str:
     """Returns the reason why fsyncs cannot be counted, if there is one."""
     try:
         os.close(open_counter(TRACEPOINTS[0], os.getpid()))
     except OSError as error:
-        return f"counting fsyncs needs root, and tracefs mounted on /sys/kernel/tracing: {error}"
+        return f"counting fsyncs needs root, and tracefs mounted on {TRACEFS}: {error}"
     return ""
 
 
