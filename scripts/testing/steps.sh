@@ -45,7 +45,7 @@ step_doc() { RUSTDOCFLAGS="-D warnings" cargo doc "${BUILD[@]}" --features inter
 step_lint() { scripts/version --check && scripts/lint; }
 # The output of the passed tests has the reasons for skips.
 step_rust() { cargo test "${BUILD[@]}" --no-fail-fast -- --show-output; }
-step_loom() { CARGO_TARGET_DIR="$TARGET" cargo run --locked --manifest-path compat-tests/stress/loom/Cargo.toml; }
+step_loom() { CARGO_TARGET_DIR="$TARGET" cargo run --locked --example oxkeeper-loom --manifest-path compat-tests/stress/loom/Cargo.toml; }
 step_seeds() {
     scripts/simulate --model --seeds 500 --threads "$(nproc)" && scripts/simulate --mode mild --seeds 200 --threads "$(nproc)" &&
         scripts/simulate --mutants --quick && scripts/simulate --sequences 2
