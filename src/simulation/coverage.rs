@@ -112,6 +112,7 @@ counters! {
     SingleFault = "strict: one partial failure of a healthy ensemble",
     RejoinedAfterCommit = "strict: follower reconnects with a commit that its leader has not logged",
     AckWithdrawn = "strict: follower truncates an outstanding proposal that it has acknowledged",
+    SyncAtDeposedLeader = "strict: sync sent to a leader that was replaced, or to its learner",
     EpochAcceptedBefore = "leader without a quorum receives ACKEPOCH with -1",
     SecondSnapSync = "SNAP sync over the snapshot of an interrupted one",
     UnsyncedName = "start finds a file whose name is not durable",

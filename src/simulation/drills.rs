@@ -49,6 +49,8 @@ pub enum Drill {
     ForgottenChoice,
     /// Learners reconnect at the worst moments: see [`super::races`].
     Races,
+    /// A client sends `sync` to a leader that was replaced: see [`super::deposed_leader`].
+    DeposedLeader,
 }
 
 impl Drill {
@@ -96,6 +98,7 @@ impl Run {
             Drill::LateMember => self.restore_with_late_member()?,
             Drill::ForgottenChoice => self.forget_choice()?,
             Drill::Races => self.run_races()?,
+            Drill::DeposedLeader => self.sync_with_deposed_leaders()?,
         }
         start_all(&mut self.world);
         self.recover()
@@ -112,8 +115,13 @@ impl Run {
 
     /// A random quorum from which no voter can be left out.
     pub(super) fn draw_quorum(&mut self) -> Vec<usize> {
+        self.draw_quorum_without(None)
+    }
+
+    /// The voters other than `excluded` must be a quorum.
+    pub(super) fn draw_quorum_without(&mut self, excluded: Option<usize>) -> Vec<usize> {
         let voters = Voters::of(self.world.history.configuration());
-        let mut ids = Vec::from_iter(voters.ids());
+        let mut ids = Vec::from_iter(voters.ids().filter(|id| Some(*id as usize - 1) != excluded));
         ids.shuffle(&mut self.world.random);
         while let Some(at) = ids.iter().position(|spare| voters.is_quorum(|id| id != *spare && ids.contains(&id))) {
             ids.remove(at);

@@ -11,6 +11,7 @@ mod choices;
 mod clients;
 mod coverage;
 mod delays;
+mod deposed_leader;
 mod drills;
 mod driver;
 mod ensemble;

@@ -166,21 +166,12 @@ impl Plan {
             let plan = Plan { fault_pause_ms: 1_200, faults_until: 30_000, has_clock_jumps: false, ..plan };
             return Plan { kinds, accidents, clients: 2, movers: 0, has_holder: true, session_timeout_ms, ..plan };
         }
-        if seed % 64 != 32 {
-            return plan;
+        if plan.drill == Some(Drill::DeposedLeader) {
+            // A follower's sync needs no round of pings if there are three voters, but an observer's does.
+            let observers = plan.observers.max(1);
+            return Plan { observers, clients: 2, movers: 0, has_reader: true, has_holder: false, ..plan };
         }
-        // A deposed leader can answer a sync only if it has no outstanding proposal, which is rare among other faults.
-        let (kinds, accidents) = (vec![Kind::SilentIsolation, Kind::ClientsMove], Vec::new());
-        Plan {
-            kinds,
-            accidents,
-            fault_pause_ms: 1_200,
-            clients: 2,
-            movers: 0,
-            has_reader: true,
-            has_holder: false,
-            ..plan
-        }
+        plan
     }
 
     pub fn draw_mixed(mode: FaultMode, seed: u64, random: &mut StdRng) -> Self {
@@ -198,11 +189,16 @@ impl Plan {
             () if grouped => 5,
             () => one_of(random, [3, 3, 3, 5]),
         };
-        let has_races = is_strict && seed % 16 == 2;
-        let reconfigures = voters > 2 && !grows && !has_races && random.random_bool(if is_strict { 0.45 } else { 0.1 });
+        let fixed_drill = match () {
+            () if is_strict && seed % 16 == 2 => Some(Drill::Races),
+            () if is_strict && seed % 64 == 32 => Some(Drill::DeposedLeader),
+            () => None,
+        };
+        let may_reconfigure = voters > 2 && !grows && fixed_drill.is_none();
+        let reconfigures = may_reconfigure && random.random_bool(if is_strict { 0.45 } else { 0.1 });
         let observers = if is_standalone || grows { 0 } else { one_of(random, [0, 0, 0, 0, 1, 1, 2]) };
-        let has_drill = has_races || !has_oracle && !reconfigures && random.random_bool(0.4);
-        let drill = has_drill.then(|| if has_races { Drill::Races } else { Drill::draw(mode, is_standalone, random) });
+        let has_drill = fixed_drill.is_some() || (!has_oracle && !reconfigures && random.random_bool(0.4));
+        let drill = has_drill.then(|| fixed_drill.unwrap_or_else(|| Drill::draw(mode, is_standalone, random)));
         let has_accidents = voters > 2 && if is_strict { random.random_bool(0.55) } else { !has_drill };
         let mut accidents = if has_accidents { Accident::ALL.to_vec() } else { Vec::new() };
         accidents.shuffle(random);

@@ -36,12 +36,12 @@ impl Run {
         self.recover()
     }
 
-    fn leader(&self) -> Option<usize> {
+    pub(super) fn leader(&self) -> Option<usize> {
         self.world.nodes.iter().position(|node| node.steady().is_some_and(|p| p.is_leader))
     }
 
     /// Whether `goal` is reached before `end`. Stops in the same millisecond.
-    fn catches(&mut self, end: i64, goal: impl Fn(&World) -> bool) -> bool {
+    pub(super) fn catches(&mut self, end: i64, goal: impl Fn(&World) -> bool) -> bool {
         while self.world.now < end && !self.world.has_failed() {
             if goal(&self.world) {
                 return true;

@@ -252,6 +252,12 @@ impl World {
         self.clients[c].forget_session();
     }
 
+    /// The application restarts, and connects to server `n`.
+    pub fn restart_client_at(&mut self, c: usize, n: usize) {
+        self.restart_client(c);
+        self.connect_to(c, n);
+    }
+
     /// A restore has replaced the data, without any watch event.
     pub fn forget_data(&mut self, c: usize) {
         self.leave(c);

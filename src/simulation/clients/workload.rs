@@ -176,6 +176,22 @@ impl World {
         }
     }
 
+    /// Creates a znode with a new name, if the client is connected.
+    pub fn create_new_node(&mut self, client: usize) {
+        if self.clients[client].is_ready {
+            let data = self.unique_data(client);
+            self.write(client, Write::create(format!("/at{}", self.now), data, CreateKind::Persistent));
+        }
+    }
+
+    /// Sends a sync and a read at once, if the client is connected.
+    pub fn sync_and_read_root(&mut self, client: usize) {
+        if self.clients[client].is_ready {
+            self.sync(client);
+            self.read(client, OpCode::EXISTS, "/".into(), false);
+        }
+    }
+
     fn send_add_watch(&mut self, client: usize, targets: Targets) {
         let path = self.draw_watched_path(targets);
         let (kind, mode) =
