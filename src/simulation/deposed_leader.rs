@@ -53,7 +53,7 @@ impl Run {
         if has_written && still_leads {
             self.world.reach(Situation::SyncAtDeposedLeader);
         }
-        self.world.sync_and_read_root(READER);
+        self.world.sync_and_read(READER);
         self.run_for(REPLY_MS);
     }
 }

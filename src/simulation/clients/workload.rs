@@ -185,10 +185,11 @@ impl World {
     }
 
     /// Sends a sync and a read at once, if the client is connected.
-    pub fn sync_and_read_root(&mut self, client: usize) {
+    pub fn sync_and_read(&mut self, client: usize) {
         if self.clients[client].is_ready {
+            let path = self.draw_persistent_path();
             self.sync(client);
-            self.read(client, OpCode::EXISTS, "/".into(), false);
+            self.read(client, OpCode::EXISTS, path, false);
         }
     }
 
