@@ -19,13 +19,14 @@ impl Run {
     pub(super) fn sync_with_deposed_leaders(&mut self) -> Result<(), Stuck> {
         for _ in 0..ROUNDS {
             self.depose_leader();
-            self.world.cut.clone().into_iter().for_each(|(from, to)| self.world.heal(from, to));
+            self.world.heal_partitions();
             self.recover()?;
         }
         Ok(())
     }
 
-    /// A quorum without the leader elects another one and commits a write. The other members notice nothing.
+    /// A quorum without the leader elects another one and commits a write. The other members notice nothing, and the
+    /// reader sends `sync` to one of them.
     fn depose_leader(&mut self) {
         let Some(leader) = self.leader() else { return };
         let quorum = self.draw_quorum_without(Some(leader));

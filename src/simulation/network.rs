@@ -199,6 +199,11 @@ impl World {
         }
     }
 
+    /// Ends all partitions.
+    pub fn heal_partitions(&mut self) {
+        self.cut.clone().into_iter().for_each(|(from, to)| self.heal(from, to));
+    }
+
     /// Ends all narrow links. The messages that were queued on them arrive at once.
     pub fn widen_links(&mut self) {
         let (narrow, mut widened) = (std::mem::take(&mut self.narrow), Vec::new());

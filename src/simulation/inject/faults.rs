@@ -241,7 +241,7 @@ fn disconnect_clients(world: &mut World, fault: Fault, away_ms: i64) {
 pub fn calm_down(world: &mut World) {
     world.is_calm = true;
     world.widen_links();
-    world.cut.clone().into_iter().for_each(|(from, to)| world.heal(from, to));
+    world.heal_partitions();
     for node in &mut world.nodes {
         let counts = node.disk.counts();
         world.report.faults[Fault::SyncError as usize] += counts.sync_errors;

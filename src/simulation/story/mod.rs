@@ -185,9 +185,7 @@ impl Story {
     #[track_caller]
     fn heal(&mut self) {
         self.tell(format_args!("heal the network"));
-        for (from, to) in self.world.cut.clone() {
-            self.world.heal(from, to);
-        }
+        self.world.heal_partitions();
     }
 }
 
