@@ -2,7 +2,9 @@
 //! two differ, so it may doubt its own data until it serves again.
 
 use super::Check;
-use crate::consensus::zab::{Packet, kind};
+use crate::consensus::extension::{Extension, Field};
+use crate::consensus::zab::{Packet, Voters, kind};
+use crate::member::Mode;
 use crate::simulation::driver::Process;
 use crate::wire::proto::Zxid;
 use crate::wire::proto::txn::TxnRecord;
@@ -50,6 +52,18 @@ impl Check<'_> {
             self.state.misleading.insert(wire);
         }
         self.state.files[n].is_misled |= self.state.misleading.contains(&wire);
+    }
+
+    /// A former leader knows that its snapshots may be wrong once a quorum has objected to its tree in one election (D8).
+    pub fn receives_vote(&mut self, p: &mut Process, from: usize, extension: Option<&Extension>) {
+        if p.status.mode != Mode::Looking || !extension.is_some_and(|it| it.0.contains(&Field::Dispute(p.id()))) {
+            return;
+        }
+
+        p.role.objectors.insert(from);
+        if p.active().is_some_and(|it| Voters::of(it).is_quorum(|id| p.role.objectors.has(id))) {
+            self.state.files[p.n].unnoticed_snapshots.clear();
+        }
     }
 
     /// Whether the last digest in the log of server `n` is that of a leader's corrupted tree.

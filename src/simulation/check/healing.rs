@@ -248,7 +248,10 @@ impl Check<'_> {
     /// A member rebuilds its tree. That is allowed only if its own tree or another member's was corrupted (H2).
     pub fn rebuilds(&mut self, p: &Process) {
         self.note(p.n, "rebuilds its tree", 0, 0);
-        self.state.files[p.n].unnoticed_snapshots.clear();
+        // One follower's objection does not tell a leader whose tree is wrong. `receives_vote` counts the objections.
+        if !p.tree().fault().is_some_and(|why| why.starts_with("it differed from that of server")) {
+            self.state.files[p.n].unnoticed_snapshots.clear();
+        }
         if !p.has_flipped_bit && !self.state.may_doubt[p.n] {
             self.fail(p.n, "H2: finds a difference, and no tree was corrupted");
         }

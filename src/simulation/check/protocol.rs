@@ -50,6 +50,8 @@ pub struct RoleView {
     pub(super) countable: Servers,
     /// Those that had not accepted the epoch before.
     pub(super) promised: Servers,
+    /// The voters whose votes have disputed this member's tree.
+    pub(super) objectors: Servers,
     /// The learners that have acknowledged NEWLEADER.
     synchronized: Servers,
     pub(super) has_seen_mismatch: bool,

@@ -67,6 +67,7 @@ fn decode(bytes: &[u8]) -> impl Iterator<Item = Packet> + use<> {
 impl World {
     pub(super) fn read_votes(&mut self, p: &mut Process) -> Result<(), Death> {
         while let Some((from, (notification, extension))) = p.received_votes.pop_front() {
+            self.check().receives_vote(p, from, extension.as_ref());
             self.step(p, Input::Vote { from: from as ServerId + 1, notification, extension })?;
         }
         Ok(())
