@@ -35,6 +35,10 @@ pub struct Disputes {
     is_rebuilt: bool,
     /// The last follower that has left this serving leader for a mismatch, and when. Cleared by its next sync.
     disputed_by: Option<(ServerId, i64)>,
+    /// The votes of a quorum have disputed the tree with which this member has led.
+    is_outvoted: bool,
+    /// A rebuild or a snapshot has changed the tree, so the files do not hold the disputed one.
+    has_new_tree: bool,
 }
 
 /// The trees differ after the transaction `zxid`.
@@ -145,6 +149,11 @@ impl Disputes {
         self.voters.insert(voter, tree);
     }
 
+    /// One objection is not enough: without its files this member could not form a quorum with the third voter.
+    pub fn count_objections(&mut self, voters: &Voters, me: ServerId) {
+        self.is_outvoted |= voters.is_quorum(|id| self.voters.get(&id).is_some_and(|it| it.disputes == Some(me)));
+    }
+
     /// This member leads. If that attempt fails, the other voters get their turn again.
     pub fn note_leading(&mut self) {
         self.dispute.iter_mut().for_each(|dispute| dispute.looking_since_ms = None);
@@ -161,7 +170,12 @@ impl Disputes {
 
     /// Returns why the files must be set aside, and whether they may be the only copy of acknowledged writes.
     pub(super) fn end_by_snapshot(&mut self) -> Option<(String, bool)> {
-        let Mismatch { zxid, is_of_sessions, .. } = self.dispute.take()?.mismatch;
+        let is_outvoted = !std::mem::replace(&mut self.has_new_tree, true) && self.is_outvoted;
+        let Some(dispute) = self.dispute.take() else {
+            return is_outvoted.then(|| ("it was the leader, and a quorum disputed its data".into(), true));
+        };
+
+        let Mismatch { zxid, is_of_sessions, .. } = dispute.mismatch;
         Some((format!("its digest differed from the leader's after {zxid}"), !is_of_sessions))
     }
 
@@ -370,6 +384,7 @@ impl Arbiter {
         if has_changed {
             tracing::error!("the data in memory differed from the files; check this machine's memory");
             self.disputes.dispute = None;
+            self.disputes.has_new_tree = true;
             self.state.disputed = self.state.disputed.map(|(zxid, _)| (zxid, MemberState::NO_LEADER));
             self.save();
         }

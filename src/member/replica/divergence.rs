@@ -161,6 +161,10 @@ impl Quorum {
             }
         }
 
+        if opponent == Some(self.me) {
+            self.arbiter.disputes.count_objections(&Voters::of(self.membership.active()), self.me);
+        }
+
         let may_rebuild = matches!(role, Role::Looking(..) | Role::Leading(_)) && !self.arbiter.disputes.is_rebuilt();
         if may_rebuild && opponent == Some(self.me) {
             doubt_tree(from, cx.shared);

@@ -83,7 +83,7 @@ impl Story {
         self.drop_dials_to(winner, false);
     }
 
-    fn snapshots(&self, server: Server) -> Vec<Zxid> {
+    pub(super) fn snapshots(&self, server: Server) -> Vec<Zxid> {
         let node = &self.world.nodes[server.0];
         node.storage.dirs().list_snapshots(&node.disk).unwrap().iter().rev().map(|it| it.zxid).collect()
     }

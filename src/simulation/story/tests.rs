@@ -108,6 +108,39 @@ fn d8_does_not_bind_a_snapshot_of_a_wrong_tree_that_a_snap_sync_has_replaced_bef
     story.end();
 }
 
+#[test]
+fn d8_an_outvoted_leader_has_no_older_snapshot_to_fall_back_on_after_a_snap_sync() {
+    let (mut story, leader, followers) = Story::begin_with(only_snap_syncs());
+    let writer = story.connect(leader);
+    story.call(writer, create("/private", "right"));
+    story.wait(100);
+    story.save_wrong_tree(leader);
+    let last = story.last_logged(leader);
+    story.wait_until("it has lost its quorum", |story| story.role(leader).is_none());
+    story.elect(&[followers[0], followers[1], leader]);
+
+    assert_eq!(story.snapshots(leader), [last]);
+    assert_eq!(story.data(leader, "/private").as_deref(), Some("right"));
+    story.end();
+}
+
+#[test]
+fn h2_a_leader_keeps_its_files_if_only_one_follower_has_disputed_its_tree() {
+    let (mut story, leader, [wrong, absent]) = Story::begin_with(only_snap_syncs());
+    let writer = story.connect(leader);
+    story.call(writer, create("/private", "right"));
+    story.wait(100);
+    story.stop(absent);
+    story.save_wrong_tree(wrong);
+    story.wait_until("it has lost its quorum", |story| story.role(leader).is_none());
+    story.wait(SYNC_LIMIT_MS);
+
+    story.cut_off(leader);
+    story.start(absent);
+    story.elect(&[absent, wrong]);
+    story.end();
+}
+
 /// A record is a checksum of 8 bytes, a length of 4, the transaction, and one more byte.
 fn end_of_records(log: &[u8]) -> usize {
     let mut end = LOG_HEADER_BYTES;

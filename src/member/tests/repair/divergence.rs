@@ -430,6 +430,40 @@ fn a_disputed_leader_rebuilds_its_tree_once_and_only_without_a_quorum() {
     assert_eq!(rebuilds(&world), 1);
 }
 
+#[test]
+fn an_outvoted_leader_sets_its_files_aside_only_if_a_snapshot_replaces_their_disputed_tree() {
+    for (objectors, files, has_followed, sets_aside) in [
+        (2..4, empty_tree(), false, true),
+        (3..4, empty_tree(), false, false),
+        (2..4, empty_tree(), true, false),
+        (2..4, tree_with("/a"), false, false),
+    ] {
+        let mut world = Setup::ensemble(&[1, 2, 3], &[]).start();
+        for id in objectors {
+            vote(&mut world, id, (id, z(1), 0), vec![Field::Dispute(1), fingerprint(z(1), &tree_with("/a"))]);
+        }
+        world.advance(TIMES.sync_ms);
+        finish_rebuild(&mut world, files);
+
+        if has_followed {
+            world.connect_to_leader();
+            world.leader_sends(kind::LEADERINFO, z(0), &[]);
+            world.leader_sends(kind::DIFF, Zxid::ZERO, &[]);
+            world.finish_sync();
+            world.peer_closes(world.leader_link());
+            world.fsync();
+            world.advance(TIMES.sync_ms);
+        }
+
+        world.elect(2);
+        offer(&mut world, 2, false);
+        world.leader_sends(kind::SNAP, z(1), &[]);
+        world.finish_job(Done::Received(tree_with("/a").into()));
+        assert!(world.has_output(|it| matches!(it, Output::Job(Job::InstallSnapshot(..)))));
+        assert_eq!(world.has_output(|it| matches!(it, Output::Job(Job::SetDataAside { .. }))), sets_aside);
+    }
+}
+
 /// Server 2 follows this leader, and server 3 connects and needs a snapshot.
 fn leader_asked_for_snapshot(has_extension: bool) -> World {
     let mut world = World::leader();
