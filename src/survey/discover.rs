@@ -134,16 +134,17 @@ impl Prober {
         let mut observed = BTreeMap::from_iter(own_id.map(|id| (id, seed.observation())));
         self.observe(&ensemble, seed, seeds, &mut observed)?;
         exclude_other_ensembles(&ensemble, seed.report.id, &mut observed);
+        let ask = |id, address: &str| match own.filter(|_| own_id == Some(id)) {
+            Some(own) => Some(own()),
+            None => self.report(address).ok(),
+        };
+        look_for_a_new_leader(ask, &mut observed);
 
         // The seed may have missed a change of the membership.
         let reports = observed.values().filter_map(|observation| observation.report.as_ref().ok());
         let leaders = reports.filter(|report| report.role == Role::Leader).max_by_key(|report| report.zxid);
         let ensemble = leaders.and_then(Report::ensemble).unwrap_or(ensemble);
         self.observe(&ensemble, seed, seeds, &mut observed)?;
-        let ask = |id, address: &str| match own.filter(|_| own_id == Some(id)) {
-            Some(own) => Some(own()),
-            None => self.report(address).ok(),
-        };
         consult_peers(&ensemble, started, ask, &mut observed);
 
         let mut status = Status::of(ensemble, observed);
@@ -274,6 +275,22 @@ pub(super) fn exclude_other_ensembles(
         if !lists_seed && 2 * shared < ensemble.voters().count() {
             let ids = Vec::from_iter(theirs.members.keys().map(i64::to_string)).join(", ");
             observation.report = Err(io::Error::other(format!("it belongs to another ensemble, of the servers {ids}")));
+        }
+    }
+}
+
+/// The wait for a frozen leader can outlast the election of the next one, so the other members are asked again.
+fn look_for_a_new_leader(ask: impl Fn(i64, &str) -> Option<Report>, observed: &mut BTreeMap<i64, Observation>) {
+    let leads = |one: &Observation| one.report.as_ref().is_ok_and(|report| report.role == Role::Leader);
+    if observed.values().any(leads) || !observed.values().any(Observation::hangs) {
+        return;
+    }
+
+    for (&id, one) in observed {
+        if let (Some(address), Ok(report)) = (&one.address, &mut one.report)
+            && let Some(newer) = ask(id, address).filter(|newer| newer.id == Some(id) && newer.membership.is_some())
+        {
+            *report = newer;
         }
     }
 }

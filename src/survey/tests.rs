@@ -250,6 +250,33 @@ fn java_members_are_found_through_a_session_and_one_that_hangs_is_down() {
 }
 
 #[test]
+fn a_leader_that_is_elected_during_the_wait_for_a_frozen_one_is_found() {
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+    let lines = (1..).zip(addresses).map(|(id, at)| format!("server.{id}=127.0.0.1:1{id}:2{id};{at}\n"));
+    let membership = Some(String::from_iter(lines));
+
+    let began = std::time::Instant::now();
+    let [first, second, _frozen] = listeners;
+    for (id, listener, elected) in [(1, first, report(Role::Follower, 5)), (2, second, leader(5, &[1]))] {
+        let elected = Report { id: Some(id), membership: membership.clone(), ..elected.unwrap() };
+        let looking = Report { id: Some(id), membership: membership.clone(), ..Report::default() };
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                stream.read_exact(&mut vec![0; super::report::REPORT_REQUEST.len()]).unwrap();
+                let report = if began.elapsed() < Duration::from_secs(1) { &looking } else { &elected };
+                stream.write_all(&serde_json::to_vec(report).unwrap()).unwrap();
+            }
+        });
+    }
+
+    let read_config: ReadConfig = Arc::new(|_| Err("no session".into()));
+    let prober = Prober { tls: None, timeout: Duration::from_secs(2) };
+    let status = prober.survey(&[addresses[0].to_string()], &read_config, Duration::from_secs(30)).unwrap();
+    assert_eq!(status.summary, "server.2 leads, 2 of 3 voters are synced; the next failure loses the quorum");
+}
+
+#[test]
 fn a_connection_that_closes_without_a_response_is_tried_again() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
