@@ -223,6 +223,23 @@ impl Config {
         self.is_said(name) && text.is_some_and(|text| fallback_reason(name, text.expose()).is_none())
     }
 
+    /// Validates the lines of a zoo.cfg for other hosts, each by itself. Unlike a start, this refuses an unknown key and
+    /// a value that would fall back to its default.
+    pub(crate) fn check_lines(properties: &Properties) -> Result<(), ConfigError> {
+        let mut config = Self::default();
+        config.apply_lines(properties)?;
+
+        for line in &properties.entries {
+            let note = config.more.notes.iter().find(|note| note.line == Some(line.line));
+            let Some(note) = note else { continue };
+            let unknown = config.is_unknown(line).then(|| note.text.clone());
+            if let Some(why) = unknown.or_else(|| fallback_reason(&line.key, &line.value)) {
+                return Err(ConfigError { key: note.key.clone(), line: note.line, ..ConfigError::new(why) });
+            }
+        }
+        Ok(())
+    }
+
     /// Whether a line of this configuration's file has an unknown key.
     pub(super) fn is_unknown(&self, line: &Property) -> bool {
         Entry::find(&line.key).is_none() && (self.more.unknown.contains_key(&line.key) || is_metrics_tls_key(&line.key))

@@ -11,6 +11,7 @@ use super::description::Description;
 use super::files::{self, PRIVATE, checksum, failed};
 use super::plan::is_membership;
 use super::{DAYS_DEFAULT, Failure};
+use crate::config::Config;
 use crate::disk::folder_of;
 use crate::security::auth::session_password::Passwords;
 
@@ -281,6 +282,7 @@ impl Directory {
         {
             return Err(failed(&file, format!("line {}: remove {}, which setup writes itself", line.line, line.key)));
         }
+        Config::check_lines(&settings).map_err(|error| failed(&file, error))?;
         if !settings.get("dataDir").is_some_and(|line| line.value.starts_with('/')) {
             return Err(failed(&file, "dataDir must be an absolute path"));
         }

@@ -354,13 +354,21 @@ impl Plan {
         Ok(result)
     }
 
-    /// Fails on conflicts, unless the operator has accepted them. Then it saves the files that have them.
-    fn settle_conflicts(&self, host: &Host, may_replace: bool) -> Result<(), Failure> {
+    /// Fails on conflicts, unless the operator has accepted them. Then it saves the files that have them. `is_foreign` says
+    /// that the host has run a member without a bundle.
+    fn settle_conflicts(&self, host: &Host, may_replace: bool, is_foreign: bool) -> Result<(), Failure> {
         if !may_replace && !self.conflicts.is_empty() {
             let items = String::from_iter(self.conflicts.iter().map(|(item, _)| format!("\n  {item}")));
+            let advice = match is_foreign {
+                true => {
+                    "This member has data, and was set up without a bundle. With other CAs or secrets it cannot rejoin its \
+                     ensemble. Add --replace only if all members are stopped, and each gets its bundle"
+                }
+                false => "Make the same changes in the setup directory, or add --replace to take the bundle's",
+            };
             return Err(Failure::new(format!(
                 "nothing was changed, because these differ from the bundle, and no earlier bundle has written them so:{items}\n\
-                 Make the same changes in the setup directory, or add --replace to take the bundle's"
+                 {advice}"
             )));
         }
 
@@ -419,7 +427,7 @@ pub(super) fn install(args: &Args, host: &Host) -> Result<Report, Failure> {
         let opened = created.and_then(|()| fs::set_permissions(&host.record_dir, fs::Permissions::from_mode(0o755)));
         opened.map_err(|error| failed(&host.record_dir, format!("cannot create the directory: {error}")))?;
     }
-    plan.settle_conflicts(host, args.replace)?;
+    plan.settle_conflicts(host, args.replace, holds_data && last.is_none())?;
 
     let mut changed = Vec::new();
     for (file, text, access) in &plan.writes {

@@ -204,6 +204,34 @@ fn a_missing_secret_or_an_edited_bundle_is_never_replaced() {
 }
 
 #[test]
+fn a_mistyped_setting_reaches_no_bundle() {
+    let site = Site::new();
+    let (settings, bundles) = (site.read("ensemble/zoo.cfg"), content(&site.path("ensemble/hosts")));
+
+    for (right, wrong, reason) in [
+        ("sslQuorum=true", "sslQuorom=true", "did you mean sslQuorum?"),
+        ("tickTime=2000", "tickTime=2s", "line 2"),
+        ("syncLimit=5", "syncLimit=5\nsnapCount=many", "snapCount"),
+    ] {
+        site.write("ensemble/zoo.cfg", &settings.replace(right, wrong));
+        let text = site.refresh().unwrap_err().text;
+        assert!(text.contains(reason), "{text}");
+        assert_eq!(content(&site.path("ensemble/hosts")), bundles);
+    }
+}
+
+#[test]
+fn the_first_bundle_of_a_member_with_data_comes_with_a_warning() {
+    let site = Site::new();
+    site.install("--new-ensemble");
+    site.run_server();
+    fs::remove_file(site.path("host/record/bundle.json")).unwrap();
+    site.write("host/etc/members-ca.pem", "a CA that was made by hand");
+
+    site.assert_refused("ensemble/hosts/zk1", "", "cannot rejoin");
+}
+
+#[test]
 fn other_hosts_and_other_files_stop_the_creation() {
     let site = Site::new();
     let error =
