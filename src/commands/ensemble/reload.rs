@@ -140,6 +140,11 @@ fn lines(report: &ReloadReport, is_dry_run: bool) -> Vec<String> {
     }
 
     lines.extend(report.needs_restart.iter().map(|change| format!("needs a restart to change {}", shown(change))));
+    if report.needs_restart.iter().any(|change| change.key == "sslQuorum") {
+        let warning = "warning: a member that restarts with another sslQuorum rejoins only if all have portUnification=true. \
+                       See \"Secure a running ensemble\" in docs/security.md";
+        lines.push(warning.into());
+    }
     lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
     lines
 }

@@ -16,7 +16,7 @@ pub(super) fn warnings(config: &Config, has_open_root: Option<bool>) -> Vec<Find
 /// `path` is a znode of the quotas that any client may change. A quota that is not enforced stops no write.
 pub(super) fn open_quota(config: &Config, path: &str) -> Option<Finding> {
     let text = format!("{path} has an open ACL, so any client can change a quota, and stop another's writes");
-    let remedy = "Set an ACL with setAcl -R /zookeeper/quota, and again after each setquota of Apache's zkCli.sh";
+    let remedy = "Run setAcl -R /zookeeper/quota ACL, and again after each setquota of Apache's zkCli.sh";
     (config.enforce_quota && !config.skip_acl).then(|| warning(text, remedy))
 }
 
