@@ -117,6 +117,9 @@ def test_the_page_names_the_seeds_and_whether_they_were_fresh(tmp_path, monkeypa
     save(tmp_path, passed(FIRST), tree="tree-b", first_seeds={"LONG_FROM": "7"})
     assert "; chosen seeds `LONG_FROM=7`; fresh seeds `LONG_FROM=7`; 3 min" in cell(tmp_path)
 
+    save(tmp_path, passed(FIRST), tree="tree-b", first_seeds={"LONG_FROM": "8"}, are_fresh=True)
+    assert "; fresh seeds `LONG_FROM=7`, `8`; 3 min" in cell(tmp_path)
+
 
 def test_a_damaged_file_of_kept_results_is_named(tmp_path):
     (tmp_path / "kept").write_text("<<<<<<< HEAD\n")

@@ -26,7 +26,7 @@ from catalog import Scenario, collect, slow_parts
 from choice import choose, parse_arguments
 from outdated import changed_since, is_outdated
 from records import KEPT, PAGE, Result
-from seeds import Seeds
+from seeds import Seeds, summary
 
 ROW = re.compile(r"^(?P<start>\|(?P<check>.*)\| `scripts/test (?P<arguments>[^`]+)` \|)[^|\n]*\|$", re.MULTILINE)
 NOT_RUN = "not yet run on this release"
@@ -148,7 +148,7 @@ def describe(check: str, tests: list[str], outcomes: dict[str, Outcome], outdate
     parts += [f"{number:,} {unit}" for unit, number in sorted(figures.items())]
 
     minutes = max(1, round(sum(outcome.result.seconds for outcome in ran) / 60))
-    seeds = sorted({outcome.seeds for outcome in ran if outcome.seeds})
+    seeds = summary(outcome.seeds for outcome in ran)
     return "; ".join([", ".join(parts), *seeds, f"{minutes:,} min", f"on {name_commits(ran)}"])
 
 

@@ -2,6 +2,7 @@
 
 import os
 import secrets
+from collections.abc import Iterable
 from dataclasses import dataclass
 from fnmatch import fnmatch
 
@@ -31,6 +32,15 @@ class Seeds:
                 return "default seeds"
             return f"{'fresh' if self.are_fresh else 'chosen'} seeds `{variable}={self.values[variable]}`"
         return ""
+
+
+def summary(of_tests: Iterable[str]) -> list[str]:
+    """Merges the texts of `Seeds.of_test` that differ only in their value, as in "fresh seeds `CALM_FROM=7`, `12`"."""
+    values: dict[str, list[str]] = {}
+    for text in sorted(set(of_tests) - {""}):
+        start, _, value = text.partition("=")
+        values.setdefault(start, []).append(value)
+    return [f"{start}={', `'.join(rest)}".removesuffix("=") for start, rest in values.items()]
 
 
 def choose(are_fresh: bool) -> Seeds:
