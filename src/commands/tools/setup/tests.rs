@@ -210,6 +210,7 @@ fn a_mistyped_setting_reaches_no_bundle() {
 
     for (right, wrong, reason) in [
         ("sslQuorum=true", "sslQuorom=true", "did you mean sslQuorum?"),
+        ("SASLAuth=true", "SASLAuth=yes", "would mean false"),
         ("tickTime=2000", "tickTime=2s", "line 2"),
         ("syncLimit=5", "syncLimit=5\nsnapCount=many", "snapCount"),
     ] {
@@ -218,6 +219,15 @@ fn a_mistyped_setting_reaches_no_bundle() {
         assert!(text.contains(reason), "{text}");
         assert_eq!(content(&site.path("ensemble/hosts")), bundles);
     }
+}
+
+#[test]
+fn a_host_name_in_a_setting_is_left_to_the_members() {
+    let site = Site::new();
+    site.write("ensemble/zoo.cfg", &format!("{}secureClientPortAddress=zk.invalid\n", site.read("ensemble/zoo.cfg")));
+
+    site.refresh().unwrap();
+    assert!(site.read("ensemble/hosts/zk1/zoo.cfg").contains("secureClientPortAddress=zk.invalid"));
 }
 
 #[test]
