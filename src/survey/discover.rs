@@ -279,18 +279,25 @@ pub(super) fn exclude_other_ensembles(
     }
 }
 
-/// The wait for a frozen leader can outlast the election of the next one, so the other members are asked again.
-fn look_for_a_new_leader(ask: impl Fn(i64, &str) -> Option<Report>, observed: &mut BTreeMap<i64, Observation>) {
+/// The wait for a silent leader can outlast the election of the next one, so the other members are asked again.
+pub(super) fn look_for_a_new_leader(
+    ask: impl Fn(i64, &str) -> Option<Report>,
+    observed: &mut BTreeMap<i64, Observation>,
+) {
     let leads = |one: &Observation| one.report.as_ref().is_ok_and(|report| report.role == Role::Leader);
-    if observed.values().any(leads) || !observed.values().any(Observation::hangs) {
+    if observed.values().any(leads) || !observed.values().any(Observation::is_silent) {
         return;
     }
 
     for (&id, one) in observed {
         if let (Some(address), Ok(report)) = (&one.address, &mut one.report)
-            && let Some(newer) = ask(id, address).filter(|newer| newer.id == Some(id) && newer.membership.is_some())
+            && let Some(newer) = ask(id, address)
         {
-            *report = newer;
+            // A Java server names its id only if `conf` is whitelisted.
+            let is_nameless = newer.id.is_none() && report.id.is_none();
+            if is_nameless || newer.id == Some(id) && newer.membership.is_some() {
+                *report = newer;
+            }
         }
     }
 }

@@ -44,6 +44,11 @@ impl Observation {
         self.report.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut)
     }
 
+    /// Whether the member hangs, or does not even accept a connection.
+    pub(super) fn is_silent(&self) -> bool {
+        self.hangs() || self.report.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::HostUnreachable)
+    }
+
     pub(super) fn explain(&self, error: &io::Error) -> String {
         self.address.as_ref().map_or_else(|| error.to_string(), |address| format!("{address}: {error}"))
     }

@@ -277,6 +277,19 @@ fn a_leader_that_is_elected_during_the_wait_for_a_frozen_one_is_found() {
 }
 
 #[test]
+fn a_java_leader_that_is_elected_during_the_wait_for_a_dead_host_is_found() {
+    let refused = io::ErrorKind::ConnectionRefused.into();
+    for (error, role) in [(super::probe::unreachable(), Role::Leader), (refused, Role::default())] {
+        let observation = |report| Observation { address: Some("zk".into()), is_guess: false, report };
+        let mut observed = [(1, observation(Ok(Report::default()))), (2, observation(Err(error)))].into();
+
+        let ask = |_, _: &str| report(Role::Leader, 5).ok();
+        super::discover::look_for_a_new_leader(ask, &mut observed);
+        assert_eq!(observed[&1].report.as_ref().unwrap().role, role);
+    }
+}
+
+#[test]
 fn a_connection_that_closes_without_a_response_is_tried_again() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
