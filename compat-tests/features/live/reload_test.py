@@ -69,6 +69,15 @@ class Reload(Scenario):
         self.assertEqual(await self.ask("reload", "--force"), {**preview, "dry_run": False})
         self.assertFalse(await can_create(client))
 
+    async def test_a_change_of_quorum_tls_warns_against_a_plain_restart(self) -> None:
+        await self.start([under_test()])
+        by_pid = ("reload", "--pid", self.members[1].process.pid)
+
+        configure(self.members[1], {"tickTime": 500})
+        self.assertNotIn("portUnification", await self.run_tool(*by_pid))
+        configure(self.members[1], {"sslQuorum": "true"})
+        self.assertIn("rejoins only if all have portUnification=true", await self.run_tool(*by_pid))
+
     async def test_mistakes_in_passwords_are_reported_without_the_passwords(self) -> None:
         jaas = self.directory / "jaas.conf"
         replace(jaas, f'Server {{ {MODULE} user_app="old"; }};')
