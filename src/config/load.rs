@@ -223,8 +223,8 @@ impl Config {
         self.is_said(name) && text.is_some_and(|text| fallback_reason(name, text.expose()).is_none())
     }
 
-    /// Validates the lines of a zoo.cfg for other hosts, each by itself. Unlike a start, this refuses an unknown key, a
-    /// value that would fall back to its default, and a boolean that is neither of its two words.
+    /// Validates the lines of a zoo.cfg for other hosts, each by itself. Unlike a start, this refuses a key that zoo.cfg
+    /// cannot have, a value that would fall back to its default, and a boolean that is neither of its two words.
     pub(crate) fn check_lines(properties: &Properties) -> Result<(), ConfigError> {
         let reading = |line: &Property| Entry::find(&line.key).map(|entry| entry.key.reading);
         // A host name may resolve only on those hosts.
@@ -233,16 +233,18 @@ impl Config {
 
         let mut config = Self::default();
         config.apply_lines(&properties)?;
+        config.check_client_limits()?;
 
         for line in &properties.entries {
-            let note = config.more.notes.iter().find(|note| note.line == Some(line.line));
+            let note = config.more.notes.iter().rfind(|note| note.line == Some(line.line));
             let Some(note) = note else { continue };
-            let unknown = config.is_unknown(line).then(|| note.text.clone());
+            let is_misplaced = Entry::find(&line.key).is_some_and(|entry| entry.key.source == Source::SystemOnly);
+            let ignored = (is_misplaced || config.is_unknown(line)).then(|| note.text.clone());
             let odd = reading(line).and_then(|reading| {
                 let meaning = reading.odd_switch(&line.value)?;
                 Some(format!("{} would mean {meaning}; write {}", shown(&line.value), reading.describe()))
             });
-            if let Some(why) = unknown.or(odd).or_else(|| fallback_reason(&line.key, &line.value)) {
+            if let Some(why) = ignored.or(odd).or_else(|| fallback_reason(&line.key, &line.value)) {
                 return Err(ConfigError { key: note.key.clone(), line: note.line, ..ConfigError::new(why) });
             }
         }

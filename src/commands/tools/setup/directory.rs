@@ -280,7 +280,8 @@ impl Directory {
         let settings = files::settings(&file, &text)?;
         if let Some(line) = settings.entries.iter().find(|it| is_membership(&it.key) || it.key.ends_with("superDigest"))
         {
-            return Err(failed(&file, format!("line {}: remove {}, which setup writes itself", line.line, line.key)));
+            let why = "setup defines the membership and the super user";
+            return Err(failed(&file, format!("line {}: remove {}, because {why}", line.line, line.key)));
         }
         Config::check_lines(&settings).map_err(|error| failed(&file, error))?;
         if !settings.get("dataDir").is_some_and(|line| line.value.starts_with('/')) {

@@ -213,6 +213,11 @@ fn a_mistyped_setting_reaches_no_bundle() {
         ("SASLAuth=true", "SASLAuth=yes", "would mean false"),
         ("tickTime=2000", "tickTime=2s", "line 2"),
         ("syncLimit=5", "syncLimit=5\nsnapCount=many", "snapCount"),
+        ("syncLimit=5", "syncLimit=5\nblockedClients=10.0.0.0/99", "blockedClients"),
+        ("syncLimit=5", "syncLimit=5\nrequestRate.prefixes=app", "requestRate.prefixes"),
+        ("syncLimit=5", "syncLimit=5\njute.maxbuffer=4000000", "-Djute.maxbuffer=4000000"),
+        ("syncLimit=5", "syncLimit=5\nmetricsProvider.ssl.need.client.aut=false", "did you mean"),
+        ("syncLimit=5", "syncLimit=5\ngroup.1=1:2:3", "setup defines the membership"),
     ] {
         site.write("ensemble/zoo.cfg", &settings.replace(right, wrong));
         let text = site.refresh().unwrap_err().text;
