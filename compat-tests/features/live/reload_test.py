@@ -77,6 +77,7 @@ class Reload(Scenario):
         self.assertNotIn("portUnification", await self.run_tool(*by_pid))
         configure(self.members[1], {"sslQuorum": "true"})
         self.assertIn("rejoins only if all have portUnification=true", await self.run_tool(*by_pid))
+        self.assertIn("portUnification=true", await self.run_tool(*by_pid, "--json"))
 
     async def test_mistakes_in_passwords_are_reported_without_the_passwords(self) -> None:
         jaas = self.directory / "jaas.conf"

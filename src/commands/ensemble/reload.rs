@@ -9,6 +9,9 @@ use crate::config::{Change, ReloadMode, ReloadReport};
 use crate::os::reload_socket;
 use crate::wire::printable::escape;
 
+const QUORUM_TLS_WARNING: &str = "a member that restarts with another sslQuorum rejoins only if all have portUnification=true. \
+     Restart all members with that setting first. See \"Secure a running ensemble\" in docs/security.md";
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Reload all members, not only the servers of --server
@@ -92,13 +95,16 @@ fn outcome(mode: ReloadMode, results: Vec<(String, Result<Value, Failure>)>) -> 
     let mut text = Vec::new();
     let mut servers = Vec::new();
     for (server, result) in results {
-        let (report, error) = match result {
+        let (mut report, error) = match result {
             Ok(fields) => {
                 (serde_json::from_value(fields).map_err(|error| invalid(format!("{server}: {error}")))?, None)
             }
             Err(failure) if is_single => return Err(failure),
             Err(failure) => (ReloadReport::default(), Some(failure)),
         };
+        if report.needs_restart.iter().any(|change| change.key == "sslQuorum") {
+            report.warnings.push(QUORUM_TLS_WARNING.into());
+        }
 
         let lines = error
             .as_ref()
@@ -140,11 +146,6 @@ fn lines(report: &ReloadReport, is_dry_run: bool) -> Vec<String> {
     }
 
     lines.extend(report.needs_restart.iter().map(|change| format!("needs a restart to change {}", shown(change))));
-    if report.needs_restart.iter().any(|change| change.key == "sslQuorum") {
-        let warning = "warning: a member that restarts with another sslQuorum rejoins only if all have portUnification=true. \
-                       See \"Secure a running ensemble\" in docs/security.md";
-        lines.push(warning.into());
-    }
     lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
     lines
 }
