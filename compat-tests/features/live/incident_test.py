@@ -10,6 +10,7 @@ from contextlib import suppress
 
 import pytest
 from harness import network, wire
+from harness.aio import until
 from harness.client import Client
 from harness.programs import java, under_test
 
@@ -61,6 +62,15 @@ class Incidents(Scenario):
         for command in ("block", "unblock"):
             await self.ask("session", *admins, command, "127.0.0.1")
         await self.connect(1)
+
+    async def test_without_a_status_report_a_missing_login_is_named(self) -> None:
+        self.prepare(settings=SECURED)
+        for member in self.members.values():
+            member.start()
+        for n, member in self.members.items():
+            await until(f"member {n} to serve", member.mode)
+
+        self.assertIn("The server requires a login", await self.run_tool("status", code=None))
 
     async def test_the_servers_user_needs_no_admin_port(self) -> None:
         self.prepare(settings={"admin.requireAdministrator": "true"})

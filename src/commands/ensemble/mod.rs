@@ -29,7 +29,7 @@ use super::terminal;
 use super::tools::{Failure, Output};
 use crate::client::Client;
 use crate::survey::{Prober, RESPONSE_TIMEOUT, ReadConfig, Status, TLS_RESPONSE_TIMEOUT};
-use crate::wire::proto::path;
+use crate::wire::proto::{ErrorCode, path};
 
 /// The exit code when the state of the ensemble does not allow the command, or the command has failed.
 const REFUSED: u8 = 1;
@@ -195,7 +195,15 @@ impl Target {
             let started = Instant::now();
             in_session(&connector, server, session_timeout, async |client| {
                 let read = client.get_data(path::CONFIG, false).await;
-                let (text, _) = read.map_err(|error| format!("{server}: cannot read {}: {error}", path::CONFIG))?;
+                let (text, _) = read.map_err(|error| {
+                    let hint = match error.code() {
+                        Some(ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH) => {
+                            ". The server requires a login; see \"Common options\" in docs/cli.md"
+                        }
+                        _ => "",
+                    };
+                    format!("{server}: cannot read {}: {error}{hint}", path::CONFIG)
+                })?;
                 // The first byte of a session id is the id of the server that created it.
                 let id = i64::from(client.session().id.to_be_bytes()[0]);
                 Ok((id, String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()))
@@ -203,8 +211,9 @@ impl Target {
             .map_err(|why| match started.elapsed() < session_timeout {
                 true => why,
                 false => format!(
-                    "{why}. It responds to srvr, but needs its leader for a session, so the leader may hang. To see the \
-                     members without a session, put conf into 4lw.commands.whitelist; to wait longer, use --response-timeout"
+                    "{why}. It responds to srvr, but a session needs a quorum, so the leader may hang, or its followers. \
+                     To see the members without a session, put conf into 4lw.commands.whitelist; to wait longer, use \
+                     --response-timeout"
                 ),
             })?
         });
