@@ -115,6 +115,8 @@ fn leader(bytes: &[u8]) {
     let (mut now, mut out) = (0, Vec::new());
     let mut leader = Leader::new(1, active, pending, history, epochs, TIMES, now, &mut out);
     let (mut next_link, mut waiting, mut ended) = (1, Vec::new(), false);
+    // The highest zxid that a learner has reported as logged.
+    let mut acked = Zxid(0);
     while !source.0.is_empty() && !ended {
         match source.byte() % 8 {
             0 => {
@@ -134,12 +136,17 @@ fn leader(bytes: &[u8]) {
             4 => leader.logged(leader.history().last(), &mut out),
             5 => {
                 if let Some((link, peer)) = waiting.pop() {
+                    acked = acked.max(peer);
                     leader.join(link, peer, &mut out);
                 }
             }
             _ => {
                 let link = u64::from(source.byte()) % next_link;
-                leader.receive(link, source.packet(), now, &mut out);
+                let packet = source.packet();
+                if packet.kind == kind::ACK {
+                    acked = acked.max(packet.zxid);
+                }
+                leader.receive(link, packet, now, &mut out);
             }
         }
         check_packets(&out);
@@ -147,7 +154,7 @@ fn leader(bytes: &[u8]) {
             match output {
                 Output::Join { link, peer, .. } => waiting.push((link, peer)),
                 Output::WriteEpoch(_, epoch) => assert!(epoch > epochs.current),
-                Output::Apply(zxid) => assert!(zxid <= leader.history().logged()),
+                Output::Apply(zxid) => assert!(zxid <= leader.history().logged().max(acked)),
                 Output::End(why) => {
                     assert!(!why.is_empty());
                     ended = true;
@@ -167,8 +174,9 @@ fn learner(bytes: &[u8]) {
     let (mut now, mut out) = (0, Vec::new());
     let mut learner = Learner::new(2, source.byte().is_multiple_of(4), 0, history, epochs, TIMES, now, &mut out);
     let mut appended = learner.history().last();
-    let mut logged = appended;
+    let (mut logged, mut committed) = (appended, appended);
     while !source.0.is_empty() {
+        let has_served = learner.serves();
         let heard = match source.byte() % 8 {
             0 => {
                 now += i64::from(source.byte()) * 10;
@@ -180,7 +188,13 @@ fn learner(bytes: &[u8]) {
                 learner.logged(appended, now, &mut out);
                 Ok(())
             }
-            _ => learner.receive(source.packet(), now, &mut out),
+            _ => {
+                let packet = source.packet();
+                if [kind::COMMIT, kind::COMMITANDACTIVATE, kind::INFORM, kind::INFORMANDACTIVATE].contains(&packet.kind) {
+                    committed = committed.max(packet.zxid);
+                }
+                learner.receive(packet, now, &mut out)
+            }
         };
         if heard.is_err() {
             return;
@@ -203,7 +217,8 @@ fn learner(bytes: &[u8]) {
                     let packet = Packet::decode(&mut BytesMut::from(&packet[..]), 1 << 20).unwrap().unwrap();
                     assert!(packet.kind != kind::ACK || packet.zxid.counter() == 0 || packet.zxid <= logged);
                 }
-                Output::Apply(zxid) => assert!(zxid <= logged),
+                // Only a serving member applies a committed transaction before its own log has it (D1).
+                Output::Apply(zxid) => assert!(zxid <= logged || has_served && zxid <= committed.min(appended)),
                 Output::End(_) => ended = true,
                 _ => {}
             }
