@@ -7,7 +7,7 @@
 #   RUNTIME_IMAGE  Base image. It needs apt-get, and a libc at least as new as that of BUILD_IMAGE.
 #   BINARY         `source` compiles the binary; `prebuilt` uses target/release/oxkeeper. With Buildah 1.28, always pass it.
 #   PROFILE        Cargo profile. `quick` builds in half the time but produces a slower binary.
-ARG BUILD_IMAGE=docker.io/library/rust:1-bookworm
+ARG BUILD_IMAGE=docker.io/library/rust:1.100-bookworm
 ARG RUNTIME_IMAGE=docker.io/library/debian:bookworm-slim
 ARG BINARY=source
 

@@ -13,7 +13,7 @@ jobs:
   plan:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     outputs:
       parts: ${{ steps.list.outputs.parts }}
     steps:
@@ -36,7 +36,7 @@ jobs:
     timeout-minutes: 150
     container:
       # The compiler of `rust-version`: a newer Clippy has further lints. Root in a privileged container can make namespaces and mounts.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5

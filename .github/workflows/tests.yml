@@ -28,7 +28,7 @@ jobs:
     timeout-minutes: 90
     container:
       # The compiler of `rust-version`: a newer Clippy has further lints. Root in a privileged container can make namespaces and mounts.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5

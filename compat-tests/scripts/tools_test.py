@@ -8,13 +8,13 @@ INSTALLERS = ("apt-get", "rustup", "sudo")
 RUST_PARTS = {
     ". scripts/tools.sh && llvm_profdata": "rustup component add llvm-tools",
     "scripts/release static": "rustup target add x86_64-unknown-linux-musl",
-    "scripts/fuzz": "rustup toolchain install nightly --profile minimal",
+    ". scripts/tools.sh && rust_target aarch64-apple-darwin": "rustup target add aarch64-apple-darwin",
 }
 
 
 @pytest.fixture
 def bare(machine):
-    """Root on x86_64, with a Rust that has no further component, target or toolchain."""
+    """Root on x86_64, with a Rust that has no further component or target."""
     for name in (*INSTALLERS, "musl-gcc"):
         machine.fake(name)
     machine.fake("id", "echo 0")
@@ -22,7 +22,7 @@ def bare(machine):
     machine.fake("cargo", "exit 1")
     machine.fake("rustc", 'if [ "$1" = -vV ]; then echo "LLVM version: 999.1.0"; else echo "$PWD/missing/lib"; fi')
 
-    machine.copy("Cargo.toml", "compat-tests/stress/fuzz/Cargo.toml")
+    machine.copy("Cargo.toml")
     return machine
 
 
@@ -70,7 +70,7 @@ def test_the_static_program_is_refused_on_another_architecture(bare):
     assert installations(bare) == []
 
 
-@pytest.mark.parametrize("function", ["helm_program", "kubernetes_programs", "rust_for_macos", "use_glibc x86_64 2.28"])
+@pytest.mark.parametrize("function", ["helm_program", "kubernetes_programs", "use_glibc x86_64 2.28"])
 def test_a_missing_micromamba_is_named(machine, function):
     machine.hide("micromamba", "helm")
     done = machine.run(f". scripts/tools.sh && {function}")

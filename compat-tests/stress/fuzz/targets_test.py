@@ -7,6 +7,6 @@ from harness.programs import ROOT
 
 
 @pytest.mark.needs("rust")
-@pytest.mark.slow(reason="compiles the targets with nightly Rust, and runs each for a minute", minutes=35)
+@pytest.mark.slow(reason="compiles the targets with a sanitizer, and runs each for a minute", minutes=35)
 def test_no_target_crashes():
     subprocess.run([ROOT / "scripts/fuzz"], check=True)
