@@ -1,7 +1,5 @@
 """An operator's view of some servers: edit their configuration, copy their files, and follow the manual after a stop."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Self-healing with real processes: damaged files, lost disks and wrong steps must not cost an acknowledged write."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

@@ -3,8 +3,6 @@
 RELEASE_PROGRAM is the program of release 23a6941.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

@@ -4,8 +4,6 @@ Each runs as ox-NAME and as java-NAME. Where Oxkeeper stops, the command from th
 end the stop.
 """
 
-from __future__ import annotations
-
 import shutil
 import struct
 import tarfile

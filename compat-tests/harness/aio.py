@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from time import monotonic
-from typing import Self, TypeVar
+from typing import Self
 
 from .connection import Connection, four_letter_word
 from .network import Network
@@ -17,13 +17,11 @@ from .site import EMPTY_SITE, Site
 from .topology import Topology
 from .wire import Op, read_mode
 
-T = TypeVar("T")
-
 SYNC_LIMIT_S = 10
 WAIT_S = 120
 
 
-async def until(what: str, probe: Callable[[], Awaitable[T | None]], timeout_s: float = WAIT_S) -> T:
+async def until[T](what: str, probe: Callable[[], Awaitable[T | None]], timeout_s: float = WAIT_S) -> T:
     """Returns the first true result of `probe`."""
     deadline = monotonic() + timeout_s
     while not (result := await probe()):

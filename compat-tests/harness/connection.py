@@ -74,7 +74,7 @@ class Connection(asyncio.BufferedProtocol, Requests):
         self.opened_at = self.received_at = self.requested_at = self.pinged_at = monotonic()
 
     @staticmethod
-    async def open(address: Address, state: SessionState | None = None) -> "Connection":
+    async def open(address: Address, state: SessionState | None = None) -> Connection:
         """Opens or resumes a session. Raises `OSError`, or `ZkError` if the session has expired."""
         _, connection = await asyncio.get_running_loop().create_connection(lambda: Connection(address, state or SessionState()), *address)
         try:

@@ -35,7 +35,7 @@ static void delay(void) {
     /* Most delays are short, so that the server still makes progress. */
     long us = draw(max_us) >> draw(10);
     int error = errno;
-    nanosleep(&(struct timespec){us / 1000000, us % 1000000 * 1000}, NULL);
+    nanosleep(&(struct timespec){us / 1000000, us % 1000000 * 1000}, nullptr);
     errno = error;
 }
 

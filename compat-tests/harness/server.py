@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 from lib.free_ports import free_ports
 
@@ -15,8 +15,6 @@ from .client import mode
 from .programs import Program
 from .volumes import PROFILES, Volume
 from .wire import Address
-
-T = TypeVar("T")
 
 # As on a production host, whatever cores this one has. Java ignores the key. lib/common.sh has the same number.
 REACTORS = 4
@@ -31,7 +29,7 @@ SETTINGS = {
 }
 
 
-def wait_for(probe: Callable[[], T | None], timeout_s: float = 40, pause: float = 0.02) -> T:
+def wait_for[T](probe: Callable[[], T | None], timeout_s: float = 40, pause: float = 0.02) -> T:
     """Returns the first true result of `probe`."""
     deadline = time.monotonic() + timeout_s
     while not (result := probe()):

@@ -56,7 +56,7 @@ class Site:
             raise ValueError(f"the file system of a site is one of {', '.join(MKFS)}")
 
     @staticmethod
-    def draw(seed: int, *, with_network: bool = False) -> "Site":
+    def draw(seed: int, *, with_network: bool = False) -> Site:
         """`with_network` changes no other property. Consecutive seeds have each network in turn."""
         random = Random(f"site {seed}")
         site = Site(
@@ -70,7 +70,7 @@ class Site:
         )
         return replace(site, network=NETWORKS[seed % len(NETWORKS)]) if with_network else site
 
-    def with_disks(self, seed: int, members: int) -> "Site":
+    def with_disks(self, seed: int, members: int) -> Site:
         """Draws the volumes. In half of the sites, one member has another kind of disk than the others."""
         random = Random(f"disks {seed}")
         usual = random.choice(["nvme", "cloud", "cloud", "spinning"])

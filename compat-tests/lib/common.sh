@@ -69,7 +69,7 @@ compile() {
         flock 9
         [ "$(cat "$out/.done" 2>/dev/null)" = "$key" ] && exit 0
         rm -rf "$out"; mkdir -p "$out"
-        javac -nowarn -Xlint:none -J-Xmx256m -cp "$(classpath "$1")" -d "$out" "$2"/*.java "$LIB"/java/*.java >&2 || exit 1
+        javac --release 25 -nowarn -Xlint:none -J-Xmx256m -cp "$(classpath "$1")" -d "$out" "$2"/*.java "$LIB"/java/*.java >&2 || exit 1
         printf '%s\n' "$key" >"$out/.done"
     ) 9>"$out.lock"
 }

@@ -43,7 +43,7 @@ INSTALL_GO = ["apt-get update -q", "apt-get install -y -q --no-install-recommend
 def test_nothing_is_installed_unasked_and_one_line_names_all_that_is_required(machine, environment):
     passed, line, calls = machine.run("install_all go java:kafka chromium git rust_linters", **environment)
     assert not passed and not calls
-    assert "--install" in line and line.endswith("apt-get install default-jdk-headless git golang-go maven")
+    assert "--install" in line and line.endswith("apt-get install git golang-go maven openjdk-25-jdk-headless")
 
 
 def test_a_missing_optional_package_is_no_failure(machine):

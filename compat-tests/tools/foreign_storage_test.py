@@ -23,7 +23,7 @@ def stack():
 @pytest.fixture
 def tool(tmp_path):
     library = tmp_path / "storage.so"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("foreign_storage.c")], check=True)
+    subprocess.run(["cc", "-std=gnu23", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("foreign_storage.c")], check=True)
 
     def run(storage, *arguments, code=0):
         environment = os.environ | {"LD_PRELOAD": str(library), "STORAGE": storage}

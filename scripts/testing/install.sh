@@ -92,7 +92,7 @@ need_go() { has go || packages golang-go; }
 # need_java [POM...]: a JDK, Apache ZooKeeper, and the jars of these files in compat-tests/lib/poms.
 need_java() {
     local names=()
-    has javac || names+=(default-jdk-headless)
+    has javac || names+=(openjdk-25-jdk-headless)
     has mvn || names+=(maven)
     [ ${#names[@]} = 0 ] || packages "${names[@]}" || return 1
     (

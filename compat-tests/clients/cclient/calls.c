@@ -80,7 +80,7 @@ static void nodes(void) {
     struct ACL_vector none = {0, 0};
     create("/c", "data", &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT);
     create("/c", "data", &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT);
-    create("/c/null", NULL, &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT);
+    create("/c/null", nullptr, &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT);
     create("/c/empty", "", &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT);
     create("/c/ephemeral", "e", &ZOO_OPEN_ACL_UNSAFE, ZOO_EPHEMERAL);
     create("/c/ephemeral/child", "e", &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT);
@@ -109,7 +109,7 @@ static void nodes(void) {
     events_so_far();
     SAY(zoo_set(zh, "/c/null", "new", 3, 0));
     SAY(zoo_set(zh, "/c/null", "new", 3, 0));
-    SAY(zoo_set2(zh, "/c/null", NULL, -1, -1, &stat), put_stat(&stat));
+    SAY(zoo_set2(zh, "/c/null", nullptr, -1, -1, &stat), put_stat(&stat));
     SAY(zoo_set2(zh, "/c/two", "x", 1, -1, &stat));
     SAY(zoo_delete(zh, "/c/null", 0));
     SAY(zoo_delete(zh, "/c/null", -1));
@@ -151,8 +151,8 @@ static void asynchronous(void) {
     DATA; SAY(zoo_wgetconfig(zh, watch, "wgetconfig", buffer, &length, &stat), SHOW_DATA);
     ASYNC(zoo_agetconfig(zh, 0, on_data, "getconfig"));
     ASYNC(zoo_awgetconfig(zh, watch, "awgetconfig", on_data, "wgetconfig"));
-    DATA; SAY(zoo_reconfig(zh, "server.9=127.0.0.1:1:2;3", NULL, NULL, -1, buffer, &length, &stat));
-    ASYNC(zoo_areconfig(zh, NULL, "9", NULL, -1, on_data, "reconfig"));
+    DATA; SAY(zoo_reconfig(zh, "server.9=127.0.0.1:1:2;3", nullptr, nullptr, -1, buffer, &length, &stat));
+    ASYNC(zoo_areconfig(zh, nullptr, "9", nullptr, -1, on_data, "reconfig"));
 }
 
 static void multis(void) {
@@ -201,7 +201,7 @@ static void sessions(const char *server) {
     SAY(zookeeper_close(zh));
 
     snprintf(buffer, sizeof buffer, "%s/m", server);
-    zh = zookeeper_init2(buffer, watch, 4000, NULL, "chroot", ZOO_READONLY, NULL);
+    zh = zookeeper_init2(buffer, watch, 4000, nullptr, "chroot", ZOO_READONLY, nullptr);
     printf("chroot: state %d, timeout %d\n", settled(zh), zoo_recv_timeout(zh));
     SAY(zoo_get_children(zh, "/", 1, &names), SHOW_NAMES);
     create("/inside", "e", &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT);
@@ -224,7 +224,7 @@ static clientid_t abandoned(const char *server) {
     int ends[2];
     if (pipe(ends) != 0) exit(2);
     if (fork() == 0) {
-        zh = zookeeper_init(server, watch, 6000, NULL, "abandoned", 0);
+        zh = zookeeper_init(server, watch, 6000, nullptr, "abandoned", 0);
         settled(zh);
         create("/left", "behind", &ZOO_OPEN_ACL_UNSAFE, ZOO_EPHEMERAL);
         _exit(write(ends[1], zoo_client_id(zh), sizeof id) != sizeof id);
@@ -235,7 +235,7 @@ static clientid_t abandoned(const char *server) {
 
 int main(int count, char **words) {
     if (count != 2) return 2;
-    setbuf(stdout, NULL);
+    setbuf(stdout, nullptr);
     zoo_set_debug_level(ZOO_LOG_LEVEL_ERROR);
     clientid_t id = abandoned(words[1]);
     zh = zookeeper_init(words[1], watch, 6000, &id, "main", 0);

@@ -8,7 +8,7 @@ HERE="$COMPAT/clients/cclient"
 [ "${1:-}" != --record ] || export SERVER_CMD="$LIB/java-server"
 begin cclient 120
 { command -v gcc && [ -e /usr/include/zookeeper/zookeeper.h ]; } >/dev/null || { skip cclient "gcc or libzookeeper-mt-dev is missing"; exit 0; }
-gcc -D_GNU_SOURCE -DTHREADED "$HERE/calls.c" -o "$WORK/calls" -lzookeeper_mt -lpthread || give_up "calls.c does not compile"
+gcc -std=gnu23 -D_GNU_SOURCE -DTHREADED "$HERE/calls.c" -o "$WORK/calls" -lzookeeper_mt -lpthread || give_up "calls.c does not compile"
 start_server
 limited 90 "$WORK/calls" "$ZK_CONNECT" >"$WORK/transcript" 2>"$WORK/err.log" || { tail -n 5 "$WORK/err.log" >&2; give_up "the program broke off"; }
 [ "${1:-}" = --record ] && cp "$WORK/transcript" "$HERE/expected.txt"

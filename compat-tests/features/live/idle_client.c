@@ -6,7 +6,7 @@
 
 int main(int count, char **arguments) {
     zoo_set_debug_level(ZOO_LOG_LEVEL_ERROR);
-    if (count != 2 || zookeeper_init(arguments[1], NULL, TIMEOUT_MS, NULL, NULL, 0) == NULL) {
+    if (count != 2 || zookeeper_init(arguments[1], nullptr, TIMEOUT_MS, nullptr, nullptr, 0) == nullptr) {
         return 1;
     }
 

@@ -80,7 +80,8 @@ class Secrets(Scenario):
 
     def start_c_client(self, servers: str) -> None:
         program = self.directory / "idle_client"
-        subprocess.run(["gcc", "-DTHREADED", Path(__file__).with_name("idle_client.c"), "-o", program, "-lzookeeper_mt"], check=True)
+        subprocess.run(["gcc", "-std=gnu23", "-DTHREADED", Path(__file__).with_name("idle_client.c"), "-o", program, "-lzookeeper_mt"],
+                       check=True)
         self.enterContext(subprocess.Popen([program, servers], stdin=subprocess.PIPE))
 
     async def start_libraries(self) -> set[str]:

@@ -8,8 +8,6 @@ NAME is "pages" (links and length) or a procedure of procedures.py. Without name
 "setup" runs all of setup_journeys.py, and "setup/NAME" one of them.
 """
 
-from __future__ import annotations
-
 import io
 import subprocess
 import sys

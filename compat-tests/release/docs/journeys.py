@@ -1,7 +1,5 @@
 """The ways from one page to the next: each begins on bare hosts, with the first line of Install, under a watcher."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable

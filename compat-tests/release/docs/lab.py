@@ -4,8 +4,6 @@ Each host has its own mount, network, PID and UTS namespaces (see host/boot). Th
 network namespace, and the directory /mnt/backup. The machine's own files, users and network are not changed.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

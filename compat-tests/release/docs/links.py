@@ -1,7 +1,5 @@
 """Checks the relative links and anchors of Markdown files."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

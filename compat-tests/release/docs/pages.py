@@ -3,8 +3,6 @@
 README.md in this directory describes the conventions.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from pathlib import Path

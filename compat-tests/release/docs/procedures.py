@@ -1,7 +1,5 @@
 """The situations in which the pages are followed. Each procedure prepares one, follows sections, and checks the outcome."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Follows a page on the hosts of a lab, as its reader would: types each command and checks what it prints."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Container, Mapping

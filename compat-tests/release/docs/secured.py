@@ -1,7 +1,5 @@
 """Follows the procedures on a secured ensemble: the example of the security page, or one that `oxkeeper setup` has written."""
 
-from __future__ import annotations
-
 from lab import Lab
 from reader import Reader
 

@@ -1,7 +1,5 @@
 """The checks of the manual must be able to fail."""
 
-from __future__ import annotations
-
 import tempfile
 import unittest
 from pathlib import Path

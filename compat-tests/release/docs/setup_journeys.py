@@ -1,7 +1,5 @@
 """The life of an ensemble that `oxkeeper setup` has written: the pages as printed, their command counts, and what must not happen."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

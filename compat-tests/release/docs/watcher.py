@@ -1,7 +1,5 @@
 """Keeps asking every member's address what it serves, so that a procedure cannot hide a second tree between two steps."""
 
-from __future__ import annotations
-
 import ctypes
 import re
 import socket

@@ -1,7 +1,5 @@
 """The steps of the pages that use `oxkeeper setup`, for all procedures that need such an ensemble."""
 
-from __future__ import annotations
-
 from reader import Reader
 
 DEPLOY = "docs/deploy/ensemble.md"

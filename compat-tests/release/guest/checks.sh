@@ -31,6 +31,7 @@ new_server() {
     [ -e /usr/bin/oxkeeper ] || dpkg -i /new.deb
     systemctl stop 'oxkeeper*' 'zookeeper*'
     [ ! -e $OVERRIDE ] || { rm $OVERRIDE; systemctl daemon-reload; }
+    # shellcheck disable=SC2114 # Only these checks use the guest's /srv.
     rm -rf $DATA /srv/* /tmp/zookeeper /etc/zookeeper/zoo.cfg
     printf '%s\n' clientPort=2181 preAllocSize=1024 "$@" >$CONFIG
     grep -q ^dataDir $CONFIG || echo dataDir=$DATA >>$CONFIG

@@ -4,8 +4,6 @@ Each pod has a network namespace and a new address, and gets the command, enviro
 manifest. A hosts file stands for DNS and for the Services. The caller must be alone in its mount, network and PID namespaces.
 """
 
-from __future__ import annotations
-
 import base64
 import copy
 import os

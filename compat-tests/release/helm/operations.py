@@ -3,8 +3,6 @@
 run.sh starts this in new namespaces, and reads the PASS and FAIL lines.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import shutil

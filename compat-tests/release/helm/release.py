@@ -1,7 +1,5 @@
 """A release of the chart on the model cluster, and what its user does with it."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """rendered.py HELM WORK: what the chart renders. run.sh starts this, and reads the PASS and FAIL lines."""
 
-from __future__ import annotations
-
 import itertools
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ After each step, every member must have the expected voters and every acknowledg
 namespaces, and reads the PASS and FAIL lines.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """values.py HELM WORK: how the chart reads and checks its values. run.sh starts this, and reads the PASS and FAIL lines."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -18,7 +18,7 @@ HERE="$COMPAT/release/kubelet" GUEST="$CACHE/kubelet-guest" SECONDS_MAX=14400
 install_programs() {
     local control_plane node venv
     control_plane="$(kubernetes_programs)" && node="$(kubernetes_node_programs)" &&
-        venv="$(from_pypi kubernetes-client-1 kazoo==2.10.0 PyYAML==6.0.2)" || return 1
+        venv="$(from_pypi kubernetes-client-2 kazoo==2.11.0 PyYAML==6.0.5)" || return 1
     PYTHON=("$venv/bin/python" -B -u)
     CLEAN_ENVIRONMENT=(env -i "PATH=$control_plane:$node:$PATH" "HOME=$CLUSTER" "KUBECONFIG=$CLUSTER/kubeconfig" "PYTHONPATH=$COMPAT")
 }
@@ -68,7 +68,7 @@ run_scenarios() {
         released_tag="$(build_released_image)" || give_up "cannot build the image of the last release"
     fi
 
-    cp -r "$ROOT/docker/helm/oxkeeper" "$WORK/chart"
+    cp -R "$ROOT/docker/helm/oxkeeper" "$WORK/chart"
     await_cluster
     verdicts kubelet inside "${PYTHON[@]}" "$HERE/scenarios.py" "$WORK" "$tag" "$released_tag" "$@"
 }

@@ -19,7 +19,7 @@ if ! PROGRAMS="$(kubernetes_programs)"; then
     skip kubernetes "needs micromamba, and kubernetes-server, kubernetes-helm, etcd and prometheus from conda-forge"
     exit
 fi
-VENV="$(from_pypi kubernetes-client-1 kazoo==2.10.0 PyYAML==6.0.2)" || give_up "cannot install kazoo and PyYAML"
+VENV="$(from_pypi kubernetes-client-2 kazoo==2.11.0 PyYAML==6.0.5)" || give_up "cannot install kazoo and PyYAML"
 
 mkdir -m 755 "$WORK/image" "$WORK/released-chart" "$WORK/1.3.0"
 install -m 755 "${SERVER_CMD%% *}" "$WORK/image/oxkeeper"

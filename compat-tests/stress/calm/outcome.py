@@ -71,7 +71,7 @@ class Outcome:
     absences: list[Absence] = field(default_factory=list)
 
     @staticmethod
-    def parse(text: str) -> "Outcome":
+    def parse(text: str) -> Outcome:
         table = json.loads(text)
         table["harms"] = [Harm(**row) for row in table["harms"]]
         table["injections"] = [Injection(**row) for row in table["injections"]]

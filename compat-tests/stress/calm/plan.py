@@ -130,7 +130,7 @@ class Plan:
         return "\n".join(assignments(self)) + "\n"
 
     @staticmethod
-    def parse(text: str) -> "Plan":
+    def parse(text: str) -> Plan:
         """Raises `ValueError`, or `TypeError` for a wrong key."""
         def frozen(table: dict[str, Any]) -> dict[str, Any]:
             return {key: tuple(value) if isinstance(value, list) else value for key, value in table.items()}

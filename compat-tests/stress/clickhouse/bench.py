@@ -39,7 +39,7 @@ MULTI_END = struct.pack(">i?i", -1, True, -1)
 
 Request = tuple[int, bytes]
 # Yields requests, and is sent the record of each reply.
-Task = Generator[Request, bytes, None]
+Task = Generator[Request, bytes]
 
 
 def create(path: str, size: int = 0, flags: int = 0) -> Request:

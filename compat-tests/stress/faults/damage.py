@@ -1,8 +1,6 @@
 """Faults that damage a member's data, and operator mistakes. Each hits a minority of a healthy ensemble, and ends when
 all members serve again. The campaign repairs nothing: the members must do that themselves."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import shutil

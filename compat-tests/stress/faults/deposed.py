@@ -5,8 +5,6 @@ before the election, and it gives up the connection at about the time at which t
 use idle sessions that send their reads only after the new leader has acknowledged a write.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable

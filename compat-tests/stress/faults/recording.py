@@ -4,8 +4,6 @@ src/simulation/clients/recording/entries.rs describes the lines. No member need 
 faults damage logs and SNAP syncs replace them. So a thread collects them from the members while those serve.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import threading

@@ -15,10 +15,10 @@ ENDED_BY = {1: (DATA, EXIST), 2: (DATA, EXIST, CHILD), 3: (DATA, EXIST), 4: (CHI
 class Watches:
     held: frozenset[tuple[int, str]] = frozenset()
 
-    def adding(self, kind: int, path: str) -> "Watches":
+    def adding(self, kind: int, path: str) -> Watches:
         return Watches(self.held | {(kind, path)})
 
-    def after(self, event: bytes) -> "Watches":
+    def after(self, event: bytes) -> Watches:
         event_type, path = wire.read_event(event)
         return Watches(self.held - {(kind, path) for kind in ENDED_BY[event_type]})
 

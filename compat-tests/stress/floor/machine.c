@@ -1,6 +1,6 @@
 /* What the disk, the memory and the scheduler cost without any server. It writes one unnamed file in the current directory.
  *
- *   cc -O2 -pthread -o machine machine.c
+ *   cc -std=gnu23 -O2 -pthread -o machine machine.c
  *   ./machine
  */
 #define _GNU_SOURCE
@@ -35,7 +35,7 @@ static double now_us(clockid_t clock) {
 
 static pthread_t spawn(void *(*work)(void *)) {
     pthread_t thread;
-    if (pthread_create(&thread, NULL, work, NULL)) errx(1, "cannot start a thread");
+    if (pthread_create(&thread, nullptr, work, nullptr)) errx(1, "cannot start a thread");
     return thread;
 }
 
@@ -66,18 +66,18 @@ static void measure_memory(void) {
 
 /* Two threads take turns, so each step moves the cache line to the other core. */
 static void *pass_line(void *is_second) {
-    for (long turn = is_second != NULL; turn < ACCESSES; turn += 2) {
+    for (long turn = is_second != nullptr; turn < ACCESSES; turn += 2) {
         while (turns != turn) {}
         turns++;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void measure_shared_line(void) {
     double began = now_us(CLOCK_MONOTONIC);
     pthread_t other = spawn(pass_line);
     pass_line(&other);
-    pthread_join(other, NULL);
+    pthread_join(other, nullptr);
     printf("atomic update of a word that another core has changed: %.0f ns\n", (now_us(CLOCK_MONOTONIC) - began) * 1e3 / ACCESSES);
 }
 
@@ -100,7 +100,7 @@ static void measure_pauses(void) {
     }
     puts("");
     done = true;
-    for (int i = 0; i < 2; i++) pthread_join(threads[i], NULL);
+    for (int i = 0; i < 2; i++) pthread_join(threads[i], nullptr);
 }
 
 int main(void) {

@@ -1,7 +1,7 @@
 /* The least CPU time that a server needs for each reply or watch event on loopback, with epoll and with batched io_uring.
  * The server does nothing but receive and send. A child process is its client.
  *
- *   cc -O2 -o sockets sockets.c -luring
+ *   cc -std=gnu23 -O2 -o sockets sockets.c -luring
  *   ./sockets epoll|uring replies|events CONNECTIONS BYTES
  */
 #include <arpa/inet.h>
@@ -112,7 +112,7 @@ int main(int count, char **words) {
     checked(getsockname(listener, (struct sockaddr *)&address, &length));
     pid_t child = checked(fork());
     for (int i = 0; i < connections; i++) {
-        sockets[i] = checked(child ? accept(listener, NULL, NULL) : socket(AF_INET, SOCK_STREAM, 0));
+        sockets[i] = checked(child ? accept(listener, nullptr, nullptr) : socket(AF_INET, SOCK_STREAM, 0));
         if (!child) checked(connect(sockets[i], (struct sockaddr *)&address, length));
         checked(setsockopt(sockets[i], IPPROTO_TCP, TCP_NODELAY, &on, sizeof on));
     }
@@ -127,5 +127,5 @@ int main(int count, char **words) {
     while (sent < MESSAGES) sent += events ? send_events(uring) : uring ? reply_with_uring() : reply_with_epoll();
     printf("%.2f µs of CPU time for each message\n", (cpu_us() - began) / sent);
     kill(child, SIGKILL);
-    waitpid(child, NULL, 0);
+    waitpid(child, nullptr, 0);
 }

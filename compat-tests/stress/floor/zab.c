@@ -1,6 +1,6 @@
 /* The socket and log I/O of a ZooKeeper server, and nothing else. `scripts/bench summary` measures it as "floor".
  *
- *   cc -O2 -o zab zab.c
+ *   cc -std=gnu23 -O2 -o zab zab.c
  *   ./zab zoo.cfg        standalone, or one of three members on loopback, of which server.3 leads
  *
  * It takes the cheapest way wherever there is a choice: one thread, one read for each ready socket, one send for each socket
@@ -239,7 +239,7 @@ static void finish_batch(void) {
 /* Only the pages that are used take memory. */
 static void map_once(struct buffer *buffer) {
     if (buffer->bytes) return;
-    buffer->bytes = mmap(NULL, BUFFER_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    buffer->bytes = mmap(nullptr, BUFFER_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     require(buffer->bytes != MAP_FAILED, "cannot map a buffer");
 }
 
@@ -280,7 +280,7 @@ static void join_ensemble(int leader_port) {
     require(file && fscanf(file, "%d", &myid) == 1, "dataDir has no myid");
     is_follower = myid != LEADER;
     if (is_follower) peers[peer_count++] = connect_to(leader_port);
-    else for (int listener = listen_on(leader_port); peer_count < 2;) peers[peer_count++] = accept(listener, NULL, NULL);
+    else for (int listener = listen_on(leader_port); peer_count < 2;) peers[peer_count++] = accept(listener, nullptr, nullptr);
     for (int i = 0; i < peer_count; i++) connections[watch(peers[i], EPOLLIN | (is_follower ? EPOLLOUT : 0) | EPOLLET)].is_peer = true;
 }
 
@@ -295,7 +295,7 @@ static void open_log(const char *directory) {
 }
 
 int main(int argc, char **argv) {
-    FILE *config = argc == 2 ? fopen(argv[1], "r") : NULL;
+    FILE *config = argc == 2 ? fopen(argv[1], "r") : nullptr;
     char line[PAGE], directory[PAGE] = "";
     int client_port = 0, leader_port = 0;
     while (config && fgets(line, sizeof line, config)) {
@@ -310,7 +310,7 @@ int main(int argc, char **argv) {
     for (int listener = watch(listen_on(client_port), EPOLLIN);; finish_batch()) {
         struct epoll_event events[SOCKETS];
         for (int i = 0, count = epoll_wait(poller, events, SOCKETS, -1); i < count; i++) {
-            if (events[i].data.fd == listener) watch(accept(listener, NULL, NULL), EPOLLIN | EPOLLET);
+            if (events[i].data.fd == listener) watch(accept(listener, nullptr, nullptr), EPOLLIN | EPOLLET);
             else receive(events[i].data.fd);
         }
     }

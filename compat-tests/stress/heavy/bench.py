@@ -69,7 +69,8 @@ def observe(workload: Workload, ports: Ports, pid: int, result: Result) -> None:
     result.peak_mb = max(result.peak_mb, memory_mb(pid, "VmHWM"))
     Path(f"/proc/{pid}/clear_refs").write_text("5")
     before = memory_mb(pid, "VmRSS")
-    heavy = multiprocessing.Process(target=run_heavy, args=(workload, ports))
+    # A workload has closures, which only a forked process can receive.
+    heavy = multiprocessing.get_context("fork").Process(target=run_heavy, args=(workload, ports))
     heavy.start()
     deadline = time.monotonic() + RUN_LIMIT_S
     client.socket.settimeout(RUN_LIMIT_S / 2)

@@ -1,7 +1,5 @@
 """The partial failures. Each is a context manager that makes one member sick and heals it again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Applications on the harness's sessions that record what they observe. They run on one thread, beside a blocking test."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math
@@ -9,7 +7,7 @@ import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
 from time import monotonic as now
-from typing import Any, TypeVar
+from typing import Any
 
 from harness.client import Client, ZkError
 from harness.ensemble import REPLY_SECONDS
@@ -17,8 +15,6 @@ from harness.session import Session
 from harness.wire import EPHEMERAL, SEQUENTIAL, SESSION_EXPIRED
 
 from .cluster import Cluster
-
-T = TypeVar("T")
 
 
 @functools.cache
@@ -28,7 +24,7 @@ def event_loop() -> asyncio.AbstractEventLoop:
     return loop
 
 
-def submit(work: Coroutine[Any, Any, T]) -> Future[T]:
+def submit[T](work: Coroutine[Any, Any, T]) -> Future[T]:
     return asyncio.run_coroutine_threadsafe(work, event_loop())
 
 

@@ -66,15 +66,15 @@ case "$1" in
             "-cp $CACHE/classes-failover:$(classpath zookeeper) Writers" ;;
     slow_disk)
         program="$CACHE/slow_disk-$(sha256sum <"$here/slow_disk.c" | cut -c1-12)"
-        [ -x "$program" ] || cc -O2 -Wall -pthread -o "$program" "$here/slow_disk.c"
+        [ -x "$program" ] || cc -std=gnu23 -O2 -Wall -pthread -o "$program" "$here/slow_disk.c"
         echo "$program" ;;
     wrong_clock)
         library="$CACHE/wrong_clock-$(sha256sum <"$here/wrong_clock.c" | cut -c1-12).so"
-        [ -f "$library" ] || cc -O2 -Wall -shared -fPIC -o "$library" "$here/wrong_clock.c"
+        [ -f "$library" ] || cc -std=gnu23 -O2 -Wall -shared -fPIC -o "$library" "$here/wrong_clock.c"
         echo "env LD_PRELOAD=$library" ;;
     cores | delays)
         library="$CACHE/$1-$(sha256sum <"$COMPAT/harness/$1.c" | cut -c1-12).so"
-        [ -f "$library" ] || cc -O2 -Wall -shared -fPIC -o "$library" "$COMPAT/harness/$1.c"
+        [ -f "$library" ] || cc -std=gnu23 -O2 -Wall -shared -fPIC -o "$library" "$COMPAT/harness/$1.c"
         echo "$library" ;;
     etcd)
         command -v etcd && exit

@@ -84,7 +84,7 @@ static void find_file(const struct seccomp_notif *call, char path[PATH_MAX]) {
 }
 
 static int is_in_hung_directory(const struct seccomp_notif *call) {
-    FILE *file = directory_control ? fopen(directory_control, "r") : NULL;
+    FILE *file = directory_control ? fopen(directory_control, "r") : nullptr;
     if (!file) return 0;
     char directory[PATH_MAX], path[PATH_MAX] = {0};
     size_t length = fread(directory, 1, PATH_MAX - 1, file);
@@ -112,7 +112,7 @@ static void *hold(void *call) {
         waited_ms += STEP_MS;
     } while (must_wait(call, waited_ms));
     release(call);
-    return NULL;
+    return nullptr;
 }
 
 /* Each waiting call has a thread, so that any number of them delay no other call. */
@@ -122,7 +122,7 @@ static void supervise(void) {
         pthread_t thread;
         if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, call)) free(call);
         else if (!must_wait(call, 0)) release(call);
-        else if (pthread_create(&thread, NULL, hold, call)) errx(1, "pthread_create");
+        else if (pthread_create(&thread, nullptr, hold, call)) errx(1, "pthread_create");
         else pthread_detach(thread);
     }
 }

@@ -31,13 +31,13 @@ class Usage:
     read_mb: float = 0
     fsyncs: float = 0
 
-    def __add__(self, other: "Usage") -> "Usage":
+    def __add__(self, other: Usage) -> Usage:
         return Usage(self.cpu_ms + other.cpu_ms, self.read_mb + other.read_mb, self.fsyncs + other.fsyncs)
 
-    def __sub__(self, other: "Usage") -> "Usage":
+    def __sub__(self, other: Usage) -> Usage:
         return self + other * -1
 
-    def __mul__(self, factor: float) -> "Usage":
+    def __mul__(self, factor: float) -> Usage:
         return Usage(self.cpu_ms * factor, self.read_mb * factor, self.fsyncs * factor)
 
 

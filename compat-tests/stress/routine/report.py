@@ -24,7 +24,7 @@ class Cost:
     expired: int
 
     @staticmethod
-    def of(used: Usage, idle: Usage, clients: list[Clients]) -> "Cost":
+    def of(used: Usage, idle: Usage, clients: list[Clients]) -> Cost:
         wait_ms = 1000 * max((each.longest_wait_s for each in clients), default=0)
         return Cost(used, idle, wait_ms, sum(each.closed for each in clients), sum(each.expired for each in clients))
 

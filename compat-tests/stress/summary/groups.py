@@ -4,7 +4,6 @@ import argparse
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import TypeVar
 
 import cores
 import counts
@@ -17,7 +16,6 @@ from rows import Row
 from servers import Servers, raise_file_limit
 from stress.benchmarking.target import LoadError, Target
 
-T = TypeVar("T")
 # Creating the znodes of the large tree is most of its warm-up.
 JAVA_WARM_UP_MAX_S = {"ensemble": 150, "values": 60, "wan": 60, "standalone": 40, "large": 12, "cores": 150}
 # Single requests are too few to make the JIT compiler optimize their code soon.
@@ -55,7 +53,7 @@ class Run:
     def kinds(self, *rows: Row) -> list[str]:
         return [kind for kind in self.options.servers if any(row.applies_to(kind) for row in rows)]
 
-    def turns(self, items: Iterable[T]) -> Iterator[T]:
+    def turns[T](self, items: Iterable[T]) -> Iterator[T]:
         order = list(items)
         for _ in range(self.options.rounds):
             yield from order

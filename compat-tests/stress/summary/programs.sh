@@ -6,7 +6,7 @@ set -eo pipefail
 program="$CACHE/bench-$1"
 case "$1" in
     etcd) exec "$COMPAT/stress/partial/programs.sh" etcd ;;
-    floor) cc -O2 -Wall -Wextra -o "$program" "$COMPAT/stress/floor/zab.c" ;;
+    floor) cc -std=gnu23 -O2 -Wall -Wextra -o "$program" "$COMPAT/stress/floor/zab.c" ;;
     client) CGO_ENABLED=0 GOPATH="$CACHE/go" go build -C "$COMPAT/stress/summary/client" -modcacherw -buildvcs=false -o "$program" . ;;
     *) echo "no program is called $1" >&2; exit 2 ;;
 esac

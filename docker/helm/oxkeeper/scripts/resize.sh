@@ -92,7 +92,7 @@ next_change() {
 check_session_secret() {
     require_session_secret
     [ -d /session ] && [ ! -s /chart/session-secret ] && restarts_pods || return 0
-    [ "$(sed 's/#.*//; s/[[:space:]]//g' /session/session.secret | grep -m 1 .)" = zookeeper ] ||
+    [ "$(sed 's/#.*//; s/[[:space:]]//g; /^$/d; q' /session/session.secret)" = zookeeper ] ||
         die "clients would lose their sessions: to turn the session secret on, begin with the word zookeeper as its first line." \
             "See 'Session secret' in docs/kubernetes.md"
 }
