@@ -45,7 +45,9 @@ impl Encoding {
 
     fn decode(self, bytes: &[u8]) -> String {
         if self != Encoding::Bytes {
-            return String::from_utf16_lossy(&Vec::from_iter(bytes.chunks_exact(2).map(|unit| self.unit(unit))));
+            return String::from_utf16_lossy(&Vec::from_iter(
+                bytes.as_chunks::<2>().0.iter().map(|unit| self.unit(unit)),
+            ));
         }
         let latin_1 = |line: &[u8]| line.iter().copied().map(char::from).collect();
         let lines = bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r'));

@@ -166,6 +166,11 @@ fn claimant_to_numbers((link, via): ClaimantId) -> [i64; 2] {
     [link, via.unwrap_or(0)].map(u64::cast_signed)
 }
 
+/// Ignores a last number that has no partner.
+fn in_pairs(numbers: &[i64]) -> impl Iterator<Item = (i64, i64)> {
+    numbers.as_chunks().0.iter().map(|&[first, second]| (first, second))
+}
+
 fn claimant_from_numbers(link: i64, via: i64) -> ClaimantId {
     (link.cast_unsigned(), (via != 0).then_some(via.cast_unsigned()))
 }
@@ -278,15 +283,15 @@ impl Field {
                 Field::Voter(VoterReport { wants_election: wants != 0, serving_epoch, receives: receives.into() })
             }
             (11, _) => Field::Summary(Summary::from_numbers(numbers).ok_or(DecodeError::Value(11))?.into()),
-            (12, pairs) => Field::Progress(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
-            (10, pairs) => Field::Receipts(pairs.chunks_exact(2).map(|pair| (pair[0], Zxid(pair[1]))).collect()),
+            (12, pairs) => Field::Progress(in_pairs(pairs).map(|(id, zxid)| (id, Zxid(zxid))).collect()),
+            (10, pairs) => Field::Receipts(in_pairs(pairs).map(|(id, zxid)| (id, Zxid(zxid))).collect()),
             (50, &[stands_back, ..]) => Field::DidNotServe { stands_back: stands_back != 0 },
             (51, &[epoch, round_trip_ms @ 0..MS_MAX, ..]) => Field::Distance(Distance { epoch, round_trip_ms }),
             (22, &[zxid, ..]) => Field::TreeConfirmed(Zxid(zxid)),
             (23, &[zxid @ 0..=i64::MAX, znodes, ..]) => {
                 Field::Snapshot(SnapshotHead { last_write: Zxid(zxid), znodes: znodes.cast_unsigned() })
             }
-            (24, pairs) => Field::Kept(pairs.chunks_exact(2).map(|pair| (pair[0], pair[1].clamp(0, MS_MAX))).collect()),
+            (24, pairs) => Field::Kept(in_pairs(pairs).map(|(id, ms)| (id, ms.clamp(0, MS_MAX))).collect()),
             (40, _) => Field::Rehearsal(RehearsalReport::from_numbers(numbers).ok_or(DecodeError::Value(40))?.into()),
             (33, _) => Field::LogsTimeouts,
             (30, _) => Field::KeeperWrites,
@@ -299,7 +304,7 @@ impl Field {
             (25, &[epoch, ..]) => Field::DisputedEpoch(epoch),
             (13, &[question, ref pairs @ ..]) => Field::PreVote(PreVote {
                 question: (question >= 0).then_some(question),
-                answers: pairs.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect(),
+                answers: in_pairs(pairs).collect(),
             }),
             (14, &[leader, epoch, ..]) => Field::Deposed(Leadership { leader, epoch }),
             (15, &[link, via, ..]) => Field::Claimant(claimant_from_numbers(link, via)),
@@ -308,10 +313,9 @@ impl Field {
                 let claimant = claimant_from_numbers(link, via);
                 Field::Express(ExpressHeartbeat { epoch, claimant, learner_ms, leader_ms, quorum_age_ms })
             }
-            (18, &[epoch, ref pairs @ ..]) => Field::Silences {
-                epoch,
-                sessions: pairs.chunks_exact(2).map(|pair| (pair[0], pair[1].clamp(0, MS_MAX))).collect(),
-            },
+            (18, &[epoch, ref pairs @ ..]) => {
+                Field::Silences { epoch, sessions: in_pairs(pairs).map(|(id, ms)| (id, ms.clamp(0, MS_MAX))).collect() }
+            }
             (1..=9 | 13..=18 | 20..=22, _) => return Err(DecodeError::Value(tag.into())),
             _ => return Ok(None),
         }))

@@ -328,7 +328,7 @@ impl LargeRequests {
             return Ok(LargeCharge(0));
         }
         let add = |bytes: usize| bytes.checked_add(length).filter(|sum| *sum <= self.bytes_max);
-        match self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
+        match self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add) {
             Ok(_) => Ok(LargeCharge(length)),
             Err(in_work) => Err(TooManyLargeRequests { length, in_work }),
         }

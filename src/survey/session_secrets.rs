@@ -176,7 +176,7 @@ mod tests {
             let report = Report {
                 implementation: if text == "java" { "zookeeper" } else { "oxkeeper" }.into(),
                 role: if id == 1 { Role::Leader } else { Role::Follower },
-                session_secrets: Some(secrets).filter(|_| !matches!(text, "java" | "none")),
+                session_secrets: (!matches!(text, "java" | "none")).then_some(secrets),
                 ..Report::default()
             };
             (id, Observation { address: None, is_guess: false, report: Ok(report) })

@@ -254,8 +254,10 @@ impl Workload for Fill {
 /// result then consists of a `MultiHeader` (type -1, not done, the code) and the code again.
 fn multi_error(body: &[u8]) -> i32 {
     const PART: usize = 13;
-    let code = |part: &[u8]| i32::from_be_bytes([part[5], part[6], part[7], part[8]]);
-    body.chunks_exact(PART)
+    let code = |part: &[u8; PART]| i32::from_be_bytes([part[5], part[6], part[7], part[8]]);
+    body.as_chunks::<PART>()
+        .0
+        .iter()
         .take_while(|part| part[..5] == [0xff, 0xff, 0xff, 0xff, 0])
         .map(code)
         .find(|&code| code != 0)

@@ -229,7 +229,7 @@ mod tests {
         };
         let visit = |node: Node<Children>| {
             visited.push(node.path.clone());
-            Ok(Some(node.result?).filter(|_| !node.path.ends_with(pruned)))
+            Ok((!node.path.ends_with(pruned)).then_some(node.result?))
         };
 
         walk_in_batches("/r", order, fetch_all, visit).unwrap();

@@ -42,7 +42,7 @@ impl Installed {
         let settings = Settings { file: properties(config)?, system };
         let (ensemble, unknown_members) = match settings.ensemble() {
             Ok(ensemble) => (ensemble, None),
-            Err(why) => (Ensemble::default(), Some(why).filter(|_| settings.get("secureClientPort").is_some())),
+            Err(why) => (Ensemble::default(), settings.get("secureClientPort").is_some().then_some(why)),
         };
         let id = settings.id();
 

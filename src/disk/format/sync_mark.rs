@@ -59,7 +59,7 @@ pub(super) fn find(file: &impl DiskFile, mut offset: u64) -> io::Result<Option<u
     while let Some(data) = file.next_data(offset)? {
         let start = data / SECTOR * SECTOR;
         let count = file.read_full_at(&mut buffer, start)?;
-        let sectors = buffer[..count].chunks_exact(SECTOR as usize).zip(1..);
+        let sectors = buffer[..count].as_chunks::<{ SECTOR as usize }>().0.iter().zip(1..);
         found = found.max(sectors.filter_map(|(sector, number)| decode(sector, start + number * SECTOR)).max());
         if count < CHUNK {
             break;

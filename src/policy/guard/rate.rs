@@ -33,7 +33,7 @@ impl Rate {
             // The burst is one second's worth of requests, and at least one request.
             (due - now_ns <= SECOND_NS.max(self.interval_ns)).then_some(due)
         };
-        self.due_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
+        self.due_ns.try_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
     }
 
     /// Takes the next free place, however late it is. Returns the time from which the request may be served.

@@ -32,7 +32,7 @@ pub(in crate::reactor) fn known_error(error: ErrorCode) -> ErrorCode {
 
 /// Translates the codes in the reply frame of a write.
 pub(in crate::reactor) fn with_known_errors(op: OpCode, frame: &[u8]) -> Cow<'_, [u8]> {
-    let results = frame[HEADER..].chunks_exact(FAILURE_BYTES);
+    let results = frame[HEADER..].as_chunks::<FAILURE_BYTES>().0.iter();
     let failures = results.take_while(|result| op == OpCode::MULTI && result.starts_with(&FAILURE_START)).count();
     let ends = (1..=failures).map(|count| HEADER + count * FAILURE_BYTES).flat_map(|end| [end - 4, end]);
 

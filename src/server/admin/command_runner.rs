@@ -501,7 +501,7 @@ fn sample_talkers(reactor: &mut Reactor, driver: &Driver) -> TalkerSample {
         reactor.connections().filter_map(|(_, connection)| Some((connection.session()?, connection.remote())));
     let session = |number| reactor.connection(number).and_then(|connection| connection.session());
     let watches = reactor.watches().paths_by_connection();
-    let watches = watches.filter_map(|(number, paths)| Some((session(number)?, paths)).filter(|_| paths > 0));
+    let watches = watches.filter(|&(_, paths)| paths > 0).filter_map(|(number, paths)| Some((session(number)?, paths)));
     (reactor.ledger().cloned(), clients.collect(), watches.collect())
 }
 

@@ -157,7 +157,7 @@ impl Driver {
     /// Replaces all data of a standalone server. The caller holds the snapshot lock.
     pub fn restore(&self, tree: Tree) -> Result<Zxid, String> {
         let (mut state, (sender, results)) = (self.lock(), channel());
-        state.restore = Some(sender).filter(|_| !state.is_stopped);
+        state.restore = (!state.is_stopped).then_some(sender);
         self.step_locked(state, Input::Restore(Box::new(tree)));
         // An error arrives before the old tree is back in place; the channel closes after that.
         results.iter().last().unwrap_or_else(|| Err("the server is shutting down".into()))

@@ -49,7 +49,7 @@ impl Driver {
     pub(super) fn flush_log(&self) -> bool {
         let (sender, flushed) = sync_channel(1);
         let mut state = self.lock();
-        state.log.flushed = Some(sender).filter(|_| !state.is_stopped);
+        state.log.flushed = (!state.is_stopped).then_some(sender);
         drop(state);
         self.log_work.notify_all();
         flushed.recv().is_ok()

@@ -99,13 +99,13 @@ impl Budget {
             // A member that has installed a snapshot may not have finished its sync.
             record.damaged_at.take_if(|at| world.nodes[n].verified_at > *at && running(n).is_some());
             record.has_served |= running(n).is_some() && !world.nodes[n].is_misconfigured;
-            for other in 0..world.nodes.len() {
+            for (other, met) in record.met[..world.nodes.len()].iter_mut().enumerate() {
                 let is_beside = running(n).zip(running(other)).is_some_and(|(p, other)| {
                     let is_listed = p.active().is_some_and(|all| all.members.contains_key(&other.id()));
                     is_listed && p.epoch() == other.epoch() && world.cut.is_empty()
                 });
-                if record.met[other] < REVIEWS_TO_MEET {
-                    record.met[other] = if is_beside { record.met[other] + 1 } else { 0 };
+                if *met < REVIEWS_TO_MEET {
+                    *met = if is_beside { *met + 1 } else { 0 };
                 }
             }
         }

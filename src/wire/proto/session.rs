@@ -19,9 +19,9 @@ const MASK: u64 = (1 << 48) - 1;
 pub fn password(session: SessionId) -> [u8; PASSWORD_LEN] {
     let mut state = ((session ^ SECRET) as u64 ^ MULTIPLIER) & MASK;
     let mut out = [0; PASSWORD_LEN];
-    for word in out.chunks_exact_mut(4) {
+    for word in out.as_chunks_mut().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
-        word.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
+        *word = ((state >> 16) as u32).to_le_bytes();
     }
     out
 }

@@ -485,7 +485,7 @@ fn create_data_dirs(
     is_from_bundle: bool,
 ) -> Result<(), Failure> {
     let dirs = Dirs::new(data_dir, Some(log_dir));
-    new_dirs::provide(data_dir, log_dir, Some(zoo_cfg), Some(zoo_cfg).filter(|_| !is_from_bundle))?;
+    new_dirs::provide(data_dir, log_dir, Some(zoo_cfg), (!is_from_bundle).then_some(zoo_cfg))?;
     owner::act_for_owners(&dirs);
     owner::create_dir_all(data_dir).map_err(StoreError::io(data_dir, "create the directory"))?;
     dirs.open(&RealDisk, true)?;

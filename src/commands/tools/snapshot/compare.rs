@@ -272,7 +272,7 @@ fn one(args: &Compare, side: &str, node: &NodeSize, out: &mut Output) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use clap::{Args as _, Command, FromArgMatches};
+    use clap::{Command, FromArgMatches};
 
     use super::*;
     use crate::commands::tools::testing::{Shared, golden};

@@ -52,7 +52,7 @@ pub(in crate::member) fn session_and_timeout(data: &[u8]) -> Option<(SessionId, 
 
 /// The sessions in a learner's PING reply, with their timeouts.
 pub(in crate::member) fn touches(data: &[u8]) -> impl Iterator<Item = (SessionId, i32)> {
-    data.chunks_exact(12).filter_map(session_and_timeout)
+    data.as_chunks::<12>().0.iter().filter_map(|touch| session_and_timeout(touch))
 }
 
 /// The answer to a REVALIDATE packet. Apache ZooKeeper ignores its zxid.

@@ -145,7 +145,7 @@ impl Shared {
 
     /// Makes this the connection to the peer, and starts the thread that sends on it. The caller must read it.
     fn attach(self: &Arc<Self>, peer: ServerId, socket: TcpStream) -> Option<Arc<TcpStream>> {
-        let socket = Some(Arc::new(socket)).filter(|_| !self.is_closed())?;
+        let socket = (!self.is_closed()).then(|| Arc::new(socket))?;
         // The port may close before the table has this connection.
         Group::current().interrupt_on_cancel(&socket);
         self.table.connect(peer, socket.clone(), self.lists(peer));
