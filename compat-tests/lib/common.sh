@@ -17,7 +17,7 @@ if [[ ${SERVER_CMD:-} == */* && $SERVER_CMD != /* ]]; then export SERVER_CMD="$P
 TARGET="$(cd "$ROOT" && realpath -m "${CARGO_TARGET_DIR:-target}")"
 NAME=compat PASSED=0 FAILED=0 SKIPPED=0 PIDS=() STARTED=$SECONDS
 # Small and quiet JVMs: the machine may have two cores, and most of them live for a second.
-JVM=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true)
+JVM=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true --sun-misc-unsafe-memory-access=allow)
 ZK_VERSION=3.9.7
 # As on a production host, whatever cores this one has. Java ignores the key. harness/server.py has the same number.
 export REACTORS=4
