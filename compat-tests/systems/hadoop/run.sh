@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Hadoop 3.4 (its client is ZooKeeper 3.8.4) against the server under test: HDFS with two name nodes and automatic fail-over,
+# Hadoop 3.5 (its client is ZooKeeper 3.8.6) against the server under test: HDFS with two name nodes and automatic fail-over,
 # YARN with two resource managers that keep their state in ZooKeeper, shared delegation tokens. The steps are in HadoopSteps.java.
 # scenario: needs=java:hadoop,openssl minutes=6 slow="runs HDFS and YARN, whose JVMs need the whole machine"
 . "$(dirname "$0")/../../lib/common.sh"
@@ -68,6 +68,7 @@ yarn.resourcemanager.store.class org.apache.hadoop.yarn.server.resourcemanager.r
 yarn.resourcemanager.zk-state-store.parent-path $ROOT_NODE-yarn
 yarn.resourcemanager.scheduler.class org.apache.hadoop.yarn.server.resourcemanager.scheduler.fifo.FifoScheduler
 hadoop.zk.address $ZK_CONNECT
+yarn.resourcemanager.zk-address $ZK_CONNECT
 hadoop.zk.timeout-ms 5000
 hadoop.zk.auth digest:yarn:secret
 hadoop.zk.acl $(digest yarn secret):rwcda
