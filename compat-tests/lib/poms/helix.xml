@@ -2,6 +2,6 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxkeeper</groupId><artifactId>compat-helix</artifactId><version>1</version><packaging>pom</packaging>
   <dependencies>
-    <dependency><groupId>org.apache.helix</groupId><artifactId>helix-core</artifactId><version>1.4.3</version></dependency>
+    <dependency><groupId>org.apache.helix</groupId><artifactId>helix-core</artifactId><version>2.0.1</version></dependency>
   </dependencies>
 </project>

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Apache Helix 1.4 (its client is ZooKeeper 3.6.3) against the server under test: two controllers and three participants, replicas
+# Apache Helix 2.0 (its client is ZooKeeper 3.6.3) against the server under test: two controllers and three participants, replicas
 # that are placed anew when one of them dies, and a restart of the server. The steps are in HelixSteps.java.
 # scenario: needs=java:helix minutes=3 slow="runs five Helix processes, whose JVMs need the whole machine"
 . "$(dirname "$0")/../../lib/common.sh"
