@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Solr 9.10 in cloud mode (its client is ZooKeeper 3.9.4) against the server under test: three nodes, with credentials and ACLs;
+# Solr 9.11 in cloud mode (its client is ZooKeeper 3.9.5) against the server under test: three nodes, with credentials and ACLs;
 # the overseer killed, the server restarted, a session that expires. The steps are in SolrSteps.java.
 # scenario: needs=java:solr minutes=5 slow="runs three Solr nodes, whose JVMs need the whole machine"
 . "$(dirname "$0")/../../lib/common.sh"
