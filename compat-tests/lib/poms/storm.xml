@@ -2,6 +2,6 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxkeeper</groupId><artifactId>compat-storm</artifactId><version>1</version><packaging>pom</packaging>
   <dependencies>
-    <dependency><groupId>org.apache.storm</groupId><artifactId>storm-server</artifactId><version>2.8.0</version></dependency>
+    <dependency><groupId>org.apache.storm</groupId><artifactId>storm-server</artifactId><version>3.2.0</version></dependency>
   </dependencies>
 </project>

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Storm 2.8 (its client is ZooKeeper 3.9.3) against the server under test: two nimbuses, a supervisor, topologies in workers of
+# Storm 3.2 (its client is ZooKeeper 3.9.7) against the server under test: two nimbuses, a supervisor, topologies in workers of
 # their own; the leading nimbus killed, the server restarted. The steps are in StormSteps.java.
 # scenario: needs=java:storm minutes=5 slow="runs a Storm cluster, whose JVMs need the whole machine"
 . "$(dirname "$0")/../../lib/common.sh"
