@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Pulsar 4.0 and BookKeeper 4.17 (their client is ZooKeeper 3.9.3) against the server under test: two brokers and three bookies.
+# Pulsar 5.0 and BookKeeper 4.18 (their client is ZooKeeper 3.9.7) against the server under test: two brokers and three bookies.
 # Their metadata store sends reads and writes in batches, and watches all with one recursive watch. The steps are in PulsarSteps.java.
 # scenario: needs=java:pulsar minutes=6 slow="runs two brokers and three bookies, whose JVMs need the whole machine"
 . "$(dirname "$0")/../../lib/common.sh"
