@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Apache Fluss 0.9 on three members, of which one has a slower disk. fluss.py has the checks.
+# Apache Fluss 1.0 on three members, of which one has a slower disk. fluss.py has the checks.
 # scenario: needs=java:fluss,cc minutes=4 slow="runs three Fluss servers, whose timing needs a quiet machine"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
