@@ -274,6 +274,8 @@ impl Reactor {
         }
         let mut input = self.limits.take_input(connection);
         if input.is_empty() {
+            // What was held back may have left the buffer, for example as a part of a header in Keeper's framing.
+            connection.backpressure.held_back = false;
             let used = self.process_frames(tree, number, bytes, load, now_ms, turn);
             if used < bytes.len() {
                 let frame_bytes = self.connections.get(number).map_or(0, |it| it.usage.frame_reserved());

@@ -71,6 +71,18 @@ fn an_invalid_length_closes_the_connection() {
 }
 
 #[test]
+fn a_part_of_a_header_behind_the_handshake_waits_for_its_rest() {
+    let mut world = start(Setup::standalone());
+    let request = long_request(1, create("/a"));
+    let (client, _) = exchange(&mut world, &[&hello(11, &[0]), &request[..9]].concat(), 100);
+    assert!(world.reactors[0].wants_input(client.number, 0) && !world.reactors[0].can_resume(client.number, 0));
+
+    world.turn(0, Some((client.number, &request[9..])));
+    world.settle();
+    assert!(world.has_node("/a"));
+}
+
+#[test]
 fn compression_is_declined() {
     let mut world = start(Setup::standalone());
     for input in [hello(11, &[1]), hello(12, &[0, 1])] {
