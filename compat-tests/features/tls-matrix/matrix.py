@@ -93,9 +93,12 @@ def rows() -> Iterator[Row]:
     yield row("sha512", peer=issue(issue(root, CA), more="-sha512"))
     yield row("pss-signature", peer=issue(root, more="-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest"))
     yield row("md5", peer=issue(root, more="-md5"), expected=NO, settings=("allowWeakAlgorithms=true",))
-    for name, peer in ("sha1", issue(root, more="-sha1")), ("rsa-1024", issue(root, key="RSA -pkeyopt rsa_keygen_bits:1024")):
-        yield row(name, peer=peer, differs=(NO, WEAK))
-        yield row(f"{name}-allowed", peer=peer, settings=("allowWeakAlgorithms=true",))
+    sha1 = functools.partial(row, peer=issue(root, more="-sha1"), expected="accepted refused accepted")
+    yield sha1("sha1", differs=(NO, WEAK))
+    yield sha1("sha1-allowed", settings=("allowWeakAlgorithms=true",), differs=(YES, "as on Java 17; Java 25 refuses it from a member"))
+    short_key = issue(root, key="RSA -pkeyopt rsa_keygen_bits:1024")
+    yield row("rsa-1024", peer=short_key, differs=(NO, WEAK))
+    yield row("rsa-1024-allowed", peer=short_key, settings=("allowWeakAlgorithms=true",))
     explicit = "certificatePolicies=1.2.3\npolicyConstraints=critical,requireExplicitPolicy:0\n"
     mapped = explicit + "policyMappings=critical,1.2.3:1.2.4\n"
     for name, intermediate, leaf, expected in [
