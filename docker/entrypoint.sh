@@ -6,7 +6,7 @@
 #   ZOO_SERVERS                      space-separated server lines: "server.1=zoo1:2888:3888;2181 server.2=..."
 #   ZOO_REPLICAS, ZOO_SERVICE        instead of ZOO_SERVERS, for a StatefulSet: the number of members and their DNS
 #                                    domain (default: this host's). Members are named like this host: zk-0, zk-1, ...
-#                                    Read docs/kubernetes.md before you change ZOO_REPLICAS.
+#                                    Read docs/reference/helm-chart.md before you change ZOO_REPLICAS.
 #   ZOO_TICK_TIME 2000               ZOO_INIT_LIMIT 5               ZOO_SYNC_LIMIT 2
 #   ZOO_MAX_CLIENT_CNXNS 60          ZOO_AUTOPURGE_PURGEINTERVAL 0  ZOO_AUTOPURGE_SNAPRETAINCOUNT 3
 #   ZOO_STANDALONE_ENABLED true      ZOO_ADMINSERVER_ENABLED true   ZOO_4LW_COMMANDS_WHITELIST

@@ -16,7 +16,7 @@ from harness.server import wait_for
 
 from .healing import Members, remove
 
-MANUAL = Path(__file__).resolve().parents[2] / "docs/disaster-recovery.md"
+MANUAL = Path(__file__).resolve().parents[2] / "docs/reference/recovery.md"
 THREE, FIVE, OTHERS = (1, 2, 3), (1, 2, 3, 4, 5), (4, 5, 6)
 DATA = ("snapshot.*", "log.*")
 

@@ -1,6 +1,6 @@
 """Procedures with which operators of Apache ZooKeeper restore, reset, clone, move and resize their servers.
 
-Each runs as ox-NAME and as java-NAME. Where Oxkeeper stops, the command from the table in docs/disaster-recovery.md must
+Each runs as ox-NAME and as java-NAME. Where Oxkeeper stops, the command from the table in docs/reference/recovery.md must
 end the stop.
 """
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # scenario: name=secured-example needs=root,oxkeeper,nftables,openssl
-"""The secured example of docs/security.md gives nothing to a caller without credentials. It runs with one member, and with
-the root's ACL still open."""
+"""The secured example of docs/reference/security.md gives nothing to a caller without credentials. It runs with one member,
+and with the root's ACL still open."""
 
 import os
 import re
@@ -38,10 +38,10 @@ def follow_the_manual(home: Path, address: str) -> Path:
         (home / "var/lib/zookeeper" / name).write_text(content)
 
     config = home / "etc/zookeeper/zoo.cfg"
-    lines = re.sub(r"server\.[23]=.*\n", "", scripts_of("ensemble.md", "Deploy by hand")[0]).replace("zk1", address)
+    lines = re.sub(r"server\.[23]=.*\n", "", scripts_of("reference/without-setup.md", "Deploy by hand")[0]).replace("zk1", address)
     config.write_text(moved(lines) + "standaloneEnabled=false\n")
 
-    authorities, *on_each_host = scripts_of("security.md", "Set up TLS and SASL")
+    authorities, *on_each_host = scripts_of("reference/security.md", "Set up TLS and SASL")
     for script in authorities, "sh ~/ca/issue members zk1", *on_each_host:
         done = subprocess.run(["bash", "-ec", HOST + moved(script)], env=os.environ | {"HOME": str(home)}, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr

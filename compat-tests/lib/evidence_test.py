@@ -98,7 +98,7 @@ def test_a_change_outdates_the_tests_that_exercise_it(tmp_path, monkeypatch):
         records.git("-c", "user.name=test", "-c", "user.email=test@localhost", "-c", "commit.gpgsign=false", "commit", "-m", path)
         return {name for name, test in tests.items() if is_outdated(test, changed_since(before))}
 
-    assert outdated_by("docs/testing.md") == outdated_by("src/ARCHITECTURE.md") == set()
+    assert outdated_by("docs/guarantees/testing.md") == outdated_by("src/ARCHITECTURE.md") == set()
     assert outdated_by("src/member/tests/roles/mod.rs") == {"rust"}
     assert outdated_by("src/simulation/mod.rs") == {"simulator", "rust"}
     assert outdated_by("src/commands/mod.rs") == {"tools", "rust"}

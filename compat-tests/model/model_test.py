@@ -92,7 +92,7 @@ LARGE = {
     "early-commit-added-voter": ("EarlyCommit", early_commit("ab", writes=2, new_voters="abc", fragile="a")),
 }
 
-# The conditions in docs/partial-failures.md. The one in docs/failover.md, no Java leader, is the mutant SyncUnconfirmed.
+# The conditions in docs/guarantees/partial-failures.md. The one in docs/guarantees/failover.md, no Java leader, is the mutant SyncUnconfirmed.
 REMOVED_ASSUMPTIONS = {
     "NoReadTimeout": PATIENT | {"Pauses": True},
     "SlowReply": DRIFT | {"Latency": 1},

@@ -7,7 +7,7 @@
 #
 # For a new ensemble of another size, set `replicas` and ZOO_REPLICAS to the same number before the first apply.
 #
-# WARNING: resize a running ensemble by only one member at a time, and follow the steps in docs/kubernetes.md.
+# WARNING: resize a running ensemble by only one member at a time, and follow the steps in docs/reference/helm-chart.md.
 # Going from 3 to 5 in one step lets the old and the new server list each form a quorum during the rolling restart.
 # The result is two leaders and permanently diverged data.
 apiVersion: v1

@@ -1,4 +1,4 @@
-"""Writes the results that scripts/test has recorded into docs/testing.md, and prints the commands for the tests that have not passed.
+"""Writes the results that scripts/test has recorded into docs/guarantees/testing.md, and prints the commands for the tests that have not passed.
 
 A table row of that page ends with a command `scripts/test ...` and its result. The result covers the tests that the command chooses,
 and adds up those of their figures that the row names, such as seeds. The newest result of each test counts, if it is from a commit

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from seeds import Seeds
 
-PAGE = "docs/testing.md"
+PAGE = "docs/guarantees/testing.md"
 KEPT = "compat-tests/release/results.jsonl"
 
 

@@ -1,4 +1,4 @@
-//! Generates the key reference in `docs/keys.md` from the key table, and tests that the page is current.
+//! Generates the key reference in `docs/reference/keys.md` from the key table, and tests that the page is current.
 //! Everything above the marker line is written by hand. To update:
 //! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
@@ -7,7 +7,7 @@ use super::keys::{Applies, Bound, Key, Source};
 use super::table::ENTRIES;
 use super::value::Reading;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/keys.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/keys.md");
 const MARKER: &str = "<!-- Everything below is generated from src/config/table.rs. -->\n";
 
 fn reference() -> String {

@@ -1,7 +1,7 @@
 //! The table of all keys. Each row defines a field of `Config` and the metadata of its key, using the types of `keys.rs`
 //! and `value.rs`. Other code must take key names from this table.
 //!
-//! After a change, regenerate `conf/zoo_sample.cfg` and `docs/keys.md`:
+//! After a change, regenerate `conf/zoo_sample.cfg` and `docs/reference/keys.md`:
 //! `OXKEEPER_WRITE_SAMPLE=1 cargo test --lib generated`.
 
 use std::net::IpAddr;

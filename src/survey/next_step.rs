@@ -7,9 +7,9 @@ use crate::wire::printable::escape;
 
 const STANDBY_PAGE: &str = "docs/emergency/standby-site.md";
 
-const RUNS_TWICE: &str = "stop the wrong server. See \"Two servers with one id\" in docs/ensemble.md";
+const RUNS_TWICE: &str = "stop the wrong server. See \"Two servers with one id\" in docs/reference/without-setup.md";
 const FAILS_ELECTION: &str =
-    "apply the remedy in the warning. See \"The next election may fail\" in docs/troubleshooting.md";
+    "apply the remedy in the warning. See \"The next election may fail\" in docs/reference/troubleshooting.md";
 const OTHER: &str = "look up the warning in docs/emergency/README.md";
 
 /// A problem of a member, and its cure. `{}` stands for the members that have it.
@@ -26,11 +26,14 @@ const CURES: [Cure; 6] = [
         |one| !one.healthy && one.response().is_none_or(|(_, report)| !report.role.serves()),
         "start or repair {}, and restart no other member meanwhile. See docs/emergency/member-down.md",
     ),
-    (|one| !one.healthy, "check the disk and the network of {}. See \"A member is sick\" in docs/troubleshooting.md"),
+    (
+        |one| !one.healthy,
+        "check the disk and the network of {}. See \"A member is sick\" in docs/reference/troubleshooting.md",
+    ),
     (
         MemberStatus::is_over_budget,
         "raise the budget of {}, or delete data. See \"Writes fail with QuotaExceeded or ThrottledOp\" in \
-         docs/troubleshooting.md",
+         docs/reference/troubleshooting.md",
     ),
     (|one| one.report.as_ref().is_some_and(|report| !report.findings.duplicates.is_empty()), RUNS_TWICE),
 ];
@@ -82,7 +85,7 @@ fn why_members_wait(ensemble: &Ensemble, members: &[MemberStatus]) -> Option<Str
     } else if let Some(guard) = guard {
         let advice = match guard.as_str() {
             "earlier_voters" => format!("If those voters are lost for good, run oxkeeper recover. See {STANDBY_PAGE}"),
-            _ => "See \"Guards\" in docs/self-healing.md".into(),
+            _ => "See \"Guards\" in docs/guarantees/self-healing.md".into(),
         };
         format!(
             "The guard {} holds {}, for the reason above. {advice}",

@@ -204,7 +204,7 @@ mod tests {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
         let directive = regex::Regex::new(r"oxkeeper::([\w:]+)=").unwrap();
 
-        for file in ["docs/monitoring.md", "conf/oxkeeper.env", "src/commands/command_line/mod.rs"] {
+        for file in ["docs/reference/metrics.md", "conf/oxkeeper.env", "src/commands/command_line/mod.rs"] {
             let text = with_modules(&std::fs::read_to_string(root.join(file)).unwrap());
             let modules = Vec::from_iter(directive.captures_iter(&text).map(|found| found[1].replace("::", "/")));
 

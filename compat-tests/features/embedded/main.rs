@@ -325,5 +325,5 @@ fn a_dropped_server_serves_and_excludes_others() {
 
 #[test]
 fn the_manual_shows_the_example() {
-    assert!(include_str!("../../../docs/test-server.md").contains(include_str!("example.rs")));
+    assert!(include_str!("../../../docs/reference/test-server.md").contains(include_str!("example.rs")));
 }

@@ -128,7 +128,7 @@ class Certificates(Scenario):
                 f"-Dzookeeper.ssl.keyStore.location={self.directory}/host.pem -Dzookeeper.ssl.trustStore.location={self.directory}/ca.pem")
 
     async def start_secured_example(self) -> None:
-        page = (ROOT / "docs/security.md").read_text().replace("/etc/zookeeper", str(self.directory))
+        page = (ROOT / "docs/reference/security.md").read_text().replace("/etc/zookeeper", str(self.directory))
         digest = base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
         lines = re.findall(r"cat >> zoo.cfg <<END\n(.*?)END", page, re.DOTALL)[0].replace("$hash", digest)
         # One CA stands for the example's three, and the members cannot share a metrics port. release/docs runs it unchanged.

@@ -62,13 +62,13 @@ def skip(name: str, reason: str) -> None:
 def unlinked_alerts() -> list[str]:
     """Every alert rule must be on the monitoring page, and name its runbook."""
     rules = (REPOSITORY / "conf/prometheus-alerts.yml").read_text(encoding="utf-8").split("- alert: ")[1:]
-    monitoring = (REPOSITORY / "docs/monitoring.md").read_text(encoding="utf-8")
+    monitoring = (REPOSITORY / "docs/reference/metrics.md").read_text(encoding="utf-8")
 
     problems = []
     for rule in rules:
         name = rule.split()[0]
         if f"`{name}`" not in monitoring:
-            problems.append(f"{name} is not in docs/monitoring.md")
+            problems.append(f"{name} is not in docs/reference/metrics.md")
         if 'runbook: "docs/' not in rule:
             problems.append(f"{name} has no runbook in the manual")
     return problems

@@ -12,7 +12,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 SECTIONS = {
-    "docs/troubleshooting.md": "By log line",
+    "docs/reference/troubleshooting.md": "By log line",
     "docs/emergency/README.md": "By verdict",
 }
 

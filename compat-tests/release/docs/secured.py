@@ -3,7 +3,7 @@
 from lab import Lab
 from reader import Reader
 
-PAGE = "docs/security.md"
+PAGE = "docs/reference/security.md"
 SET_UP = "Set up TLS and SASL"
 SECRETS = "/mnt/backup/secrets"
 OVER_HTTPS = {"http://localhost:8080": "--cert /etc/zookeeper/host.pem --cacert /etc/zookeeper/members-ca.pem https://localhost:8080"}

@@ -22,7 +22,7 @@ from with_setup import (
     UPDATE,
 )
 
-REFERENCE = "docs/setup.md"
+REFERENCE = "docs/reference/setup.md"
 CONFINE = "docs/routine/confine-setup.md"
 RELEASED = REPOSITORY / "compat-tests/release/released/78f53708/setup"
 DEPLOY_COMMANDS_MAX = 12

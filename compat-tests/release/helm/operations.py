@@ -1,4 +1,4 @@
-"""operations.py HELM OXKEEPER WORK [SCENARIO]...: the procedures of docs/kubernetes.md on the model cluster.
+"""operations.py HELM OXKEEPER WORK [SCENARIO]...: the procedures of docs/reference/helm-chart.md on the model cluster.
 
 run.sh starts this in new namespaces, and reads the PASS and FAIL lines.
 """
@@ -93,7 +93,7 @@ def has_session_secret(zk: Release) -> bool:
 
 
 def incident(zk: Release) -> None:
-    """The commands of docs/incident.md, where only the super user has permissions."""
+    """The commands of docs/reference/incident.md, where only the super user has permissions."""
     follower = next(ordinal for ordinal in zk.cluster.pods if "Mode: follower" in zk.run(ordinal, "oxkeeper 4lw srvr"))
 
     def says(command: str, *expected: str) -> None:

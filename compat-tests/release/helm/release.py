@@ -14,7 +14,7 @@ HELM, OXKEEPER, WORK = sys.argv[1], sys.argv[2], Path(sys.argv[3])
 
 
 def certificate(ca: str) -> dict[str, bytes]:
-    """A Secret with a new CA and the one certificate that docs/kubernetes.md describes."""
+    """A Secret with a new CA and the one certificate that docs/reference/helm-chart.md describes."""
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     script = f"""
         {new} -subj /CN={ca} -keyout ca.key -out ca.crt

@@ -19,7 +19,7 @@ HELM, OXKEEPER, WORK = sys.argv[1], sys.argv[2], Path(sys.argv[3])
 
 
 def tls_secret() -> dict[str, bytes]:
-    """A CA and the one certificate that docs/kubernetes.md describes."""
+    """A CA and the one certificate that docs/reference/helm-chart.md describes."""
     script = f"""
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.crt
         openssl req -newkey rsa:2048 -nodes -subj /CN=zk -addext 'subjectAltName=DNS:{SERVICE},DNS:*.{HEADLESS}' -keyout tls.key -out tls.csr

@@ -35,14 +35,14 @@ def zoo_cfg(config: dict[str, str], *options: str) -> dict[str, str]:
 
 def keys_that_take(words: str) -> list[str]:
     """According to the reference that is generated from the server's table."""
-    rows = re.findall(rf"^\| `(\w[^`]*)`.*\| {words} \|(.*)", (CHART.parents[2] / "docs/keys.md").read_text(), re.MULTILINE)
+    rows = re.findall(rf"^\| `(\w[^`]*)`.*\| {words} \|(.*)", (CHART.parents[2] / "docs/reference/keys.md").read_text(), re.MULTILINE)
     return sorted(key for key, description in rows if "No effect" not in description)
 
 
 def booleans_keep_their_meaning() -> None:
     yes_or_no, true_or_false = keys_that_take("yes or no"), keys_that_take("true or false")
     listed = (CHART / "true-or-false-keys.txt").read_text().split()
-    assert listed == true_or_false, f"true-or-false-keys.txt and docs/keys.md differ in {set(listed) ^ set(true_or_false)}"
+    assert listed == true_or_false, f"true-or-false-keys.txt and docs/reference/keys.md differ in {set(listed) ^ set(true_or_false)}"
 
     settable = [key for key in true_or_false if key not in ("reconfigEnabled", "standaloneEnabled")]
     for meaning, spellings in SPELLINGS.items():

@@ -1,4 +1,4 @@
-"""Scenarios that follow "Restore" in docs/kubernetes.md. Afterwards every member must have exactly the chosen state."""
+"""Scenarios that follow "Restore" in docs/reference/helm-chart.md. Afterwards every member must have exactly the chosen state."""
 
 import json
 import re

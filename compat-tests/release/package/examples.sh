@@ -13,7 +13,7 @@ cd "$WORK/project" || exit 1
 # extract NAME COMMIT: the program in src/lib.rs, and the test in the manual.
 extract() {
     git -C "$ROOT" show "$2:src/lib.rs" | sed -n 's|^//! \?||p' | awk '/^```/ { fences++; next } fences == 1' >"src/bin/$1.rs"
-    git -C "$ROOT" show "$2:docs/test-server.md" | awk '/^```rust/ { blocks++; inside = 1; next } /^```/ { inside = 0 } inside && blocks == 1' >"tests/$1.rs"
+    git -C "$ROOT" grep -h '' "$2" -- 'docs/*test-server.md' | awk '/^```rust/ { blocks++; inside = 1; next } /^```/ { inside = 0 } inside && blocks == 1' >"tests/$1.rs"
     grep -q 'fn main' "src/bin/$1.rs" && grep -q 'tokio::test' "tests/$1.rs" && return
     give_up "$2 lacks an example"
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures and prints the tables of docs/benchmarks.md. Use an otherwise idle machine. Needs root, java, mvn, cargo, cc, go and openssl.
+"""Measures and prints the tables of docs/guarantees/benchmarks.md. Use an otherwise idle machine. Needs root, java, mvn, cargo, cc, go and openssl.
 
 Each part runs one of the benchmarks summary, fleet, failover and routine, which saves every sample at once. The others go on if one fails.
 The tables show all saved results, so a part can be repeated by its name. A figure that was not measured is printed as TBD.

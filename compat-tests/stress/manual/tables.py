@@ -1,4 +1,4 @@
-"""Renders the saved samples as the Markdown tables of docs/benchmarks.md."""
+"""Renders the saved samples as the Markdown tables of docs/guarantees/benchmarks.md."""
 
 from collections.abc import Iterable, Iterator
 from itertools import product

@@ -6,7 +6,7 @@ use oxkeeper::testing::simulation::sequences::{follow, search};
 use std::process::ExitCode;
 
 /// This page must have a table row for each accepted way to lose writes.
-const MANUAL: &str = "docs/self-healing.md";
+const MANUAL: &str = "docs/guarantees/self-healing.md";
 /// The bugs in the recovery rules that the search must find.
 const RECOVERY_MUTANTS: [Mutant; 3] =
     [Mutant::RivalWritesIgnored, Mutant::GenerationIgnored, Mutant::ForgottenChoiceWins];

@@ -29,7 +29,7 @@ def temporary(tmp_path, monkeypatch):
 
 
 def example(language):
-    [code] = re.findall(f"```{language}\n(.*?)```", (HERE.parents[2] / "docs/test-server.md").read_text(), re.DOTALL)
+    [code] = re.findall(f"```{language}\n(.*?)```", (HERE.parents[2] / "docs/reference/test-server.md").read_text(), re.DOTALL)
     return code
 
 

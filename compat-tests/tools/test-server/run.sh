@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `oxkeeper test-server`: the examples of docs/test-server.md, and the ways in which it ends.
+# `oxkeeper test-server`: the examples of docs/reference/test-server.md, and the ways in which it ends.
 # scenario: needs=oxkeeper,java:junit,kazoo load=0.6
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"

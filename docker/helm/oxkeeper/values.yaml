@@ -1,4 +1,4 @@
-# See docs/kubernetes.md.
+# See docs/reference/helm-chart.md.
 
 # Refuses an installation with a value that the chart does not know, or that needs quotes. An upgrade only warns.
 strictValues: true
@@ -43,16 +43,16 @@ tls:
   # Whether clients must present a certificate: need, want or none.
   clientAuth: need
   # A Secret with the same entries, for TLS between the members. Its CA must sign no client's certificate. Without it, the
-  # members trust the clients' CA. On a running release, follow "Separate trust for members" in docs/kubernetes.md.
+  # members trust the clients' CA. On a running release, follow "Separate trust for members" in docs/reference/helm-chart.md.
   quorumSecretName: ""
 
 session:
   # A Secret whose entry `session.secret` keeps a client from computing the password of another session. By default the
   # chart generates one for a new release. Name your own if you render the chart without cluster access, as Argo CD does.
-  # On a running release, follow "Session secret" in docs/kubernetes.md.
+  # On a running release, follow "Session secret" in docs/reference/helm-chart.md.
   secretName: ""
 
-# Confines each client to its subtrees. See "Confinement" in docs/kubernetes.md.
+# Confines each client to its subtrees. See "Confinement" in docs/reference/helm-chart.md.
 confinement:
   # enforce, observe or off. Without rules, the default is off. A change restarts the members one at a time.
   mode: ""
@@ -87,7 +87,7 @@ backup:
   # A restore fails, and no member stops, if its first job takes longer to get a node, its volumes and the image.
   restoreStartSeconds: 300
 
-# Follow "Restore" in docs/kubernetes.md. NO MEMBER SERVES while restore.backup is set, so keep it out of your values file.
+# Follow "Restore" in docs/reference/helm-chart.md. NO MEMBER SERVES while restore.backup is set, so keep it out of your values file.
 restore:
   # `latest` or `backup-TIME`, on the volume of backup.claimName. For the backups of another release, put its directory
   # first, as in `old-oxkeeper/latest`. `/data` stands for the snapshots and logs of pod 0.

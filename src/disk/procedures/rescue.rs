@@ -180,9 +180,9 @@ impl<D: Disk> Storage<D> {
                 return self.abandon_rescue();
             }
             let why = "the server was interrupted while it saved its state from memory, and files have been changed or \
-                       damaged since. A snapshot in this directory may be the only copy of the newest data: move this directory \
-                       away, keep it, and follow \"Data files were removed under a running server\" in docs/troubleshooting.md \
-                       before you start the server";
+                       damaged since. A snapshot in this directory may be the only copy of the newest data: move this \
+                       directory away, keep it, and follow \"Data files were removed under a running server\" in \
+                       docs/reference/troubleshooting.md before you start the server";
             return Err(StoreError::Folder { path: staging, why: why.into() });
         };
 

@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_every_reason() {
-        let page = include_str!("../../../docs/troubleshooting.md");
+        let page = include_str!("../../../docs/reference/troubleshooting.md");
         let section = page.split("\n## ").find(|section| section.starts_with("By close reason")).unwrap();
         let listed = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
         assert_eq!(Vec::from_iter(listed), Vec::from_iter(CloseReason::ALL.iter().map(|reason| reason.label())));

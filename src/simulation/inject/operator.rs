@@ -1,4 +1,4 @@
-//! The procedures of `docs/disaster-recovery.md`.
+//! The procedures of `docs/reference/recovery.md`.
 
 use super::copies::{self, CONFIG_VOLUME, Image};
 use crate::config::Ensemble;

@@ -6,7 +6,7 @@ use super::site::{Action, HOSTS, Mode, Site, Step};
 use crate::arbiter::Data;
 use hashbrown::HashSet;
 
-/// The beginnings of the rows of "What is not detected" in `docs/self-healing.md`.
+/// The beginnings of the rows of "What is not detected" in `docs/guarantees/self-healing.md`.
 const ROLLED_BACK: &str = "A voter is rolled back";
 const MAJORITY_WIPED: &str = "A majority is wiped";
 const LAST_COPY: &str = "Every copy of a write";

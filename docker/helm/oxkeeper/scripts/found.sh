@@ -39,7 +39,7 @@ await_ensemble() {
         echo "waiting for the restored data of server 1" >&2
     else
         echo "the volume is empty: waiting until the ensemble has a quorum, or until all $(</chart/replicas) pods run with empty volumes." \
-            "If a majority of the volumes is lost, see 'Lost volumes' in docs/kubernetes.md" >&2
+            "If a majority of the volumes is lost, see 'Lost volumes' in docs/reference/helm-chart.md" >&2
     fi
 
     announce "$state"

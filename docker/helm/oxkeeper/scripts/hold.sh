@@ -14,7 +14,7 @@ is_restoring() { [ -s /chart/restore ]; }
 hold_for_restore() {
     is_restoring || return 0
     record $HELD_FILE
-    echo "restore.backup is set: this member does not serve until that value is cleared. See 'Restore' in docs/kubernetes.md" >&2
+    echo "restore.backup is set: this member does not serve until that value is cleared. See 'Restore' in docs/reference/helm-chart.md" >&2
     announce "$HELD"
     while is_restoring; do sleep 1; done
 }

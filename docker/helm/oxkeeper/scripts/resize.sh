@@ -92,7 +92,7 @@ first_secret() { sed 's/#.*//; s/[[:space:]]//g; /^$/d; q' "$1"; }
 
 # check_session_secret: a member expires a session that reconnects with the password of a secret that it lacks.
 check_session_secret() {
-    local installed generated="$ENSEMBLE_NAME-generated-session" advice="See 'Session secret' in docs/kubernetes.md"
+    local installed generated="$ENSEMBLE_NAME-generated-session" advice="See 'Session secret' in docs/reference/helm-chart.md"
     require_session_secret
     restarts_pods || return 0
     installed="$(cat /chart/session-secret 2>/dev/null)"

@@ -20,7 +20,7 @@ esac
 
 refuse() {
     [ ! -d /backup ] || printf 'The volume has these backups:\n%s\n' "$(compgen -G '/backup/*/backup-*' | cut -d / -f 3- | sort | grep . || echo none)" >&2
-    die "$* Nothing was restored. See 'Restore' in docs/kubernetes.md"
+    die "$* Nothing was restored. See 'Restore' in docs/reference/helm-chart.md"
 }
 
 # reaches BACKUP: it was taken at or after restore.until.

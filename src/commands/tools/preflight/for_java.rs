@@ -155,8 +155,8 @@ impl Release {
     }
 
     fn in_sessions(self, config: &Config) -> Option<Finding> {
-        let remedy =
-            "Turn the secret off on all members first, with the steps under Session passwords in docs/security.md";
+        let remedy = "Turn the secret off on all members first, with the steps under Session passwords in \
+                      docs/reference/security.md";
         let what = "ignores session.secretFile, so clients with passwords from a secret would lose their sessions";
         let has_secret = session_secret::load(config).map_or(true, |(passwords, _)| passwords.has_secret());
         has_secret.then(|| self.error(what, remedy))

@@ -9,7 +9,7 @@ use crate::commands::installation::is_service;
 use crate::commands::tools::setup::Installed;
 use crate::config::{Config, ConfinementMode};
 
-const PAGE: &str = "See \"Run Java on a member\" in docs/setup.md";
+const PAGE: &str = "See \"Run Java on a member\" in docs/reference/setup.md";
 
 /// The applications of a running ensemble from `setup` that need what only confinement makes safe.
 pub(crate) struct Reliance {

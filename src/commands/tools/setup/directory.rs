@@ -360,7 +360,7 @@ impl Directory {
             let key = match kept.filter(|pem| self.renewal_days.is_none() && authority.has_issued(pem, &subject)) {
                 Some(key) => key,
                 None if authority.days_left() <= 0 => {
-                    let why = "this CA has expired. docs/setup.md says how to change it";
+                    let why = "this CA has expired. docs/reference/setup.md says how to change it";
                     return Err(failed(&self.path.join(format!("ca/{ca}.pem")), why));
                 }
                 None => {
