@@ -226,7 +226,7 @@ def apply_manifest(space, file):
 def upgrades_side_by_side(space):
     old_manifest = RELEASED / MANIFEST
     (label,) = re.findall(r"kubectl label pods .*", MANIFEST.read_text())
-    assert label in Path("docs/upgrade.md").read_text()
+    assert label in Path("CHANGELOG.md").read_text()
     apply_manifest(space, old_manifest)
     space.run(f"helm install zk {RELEASED / CHART} --wait --set minReadySeconds=1,networkPolicy.enabled=true,replicaCount=5")
     wait("the old Service has both ensembles", lambda: len(endpoints(space, "oxkeeper")) == 6)
