@@ -126,6 +126,29 @@ fn calm_5_a_hand_over_does_not_restart_the_timeout_of_a_dead_client() {
 }
 
 #[test]
+fn calm_5_a_hand_over_waits_for_the_return_of_a_deposed_leader() {
+    let timeout_ms = 5 * DELAY_MS;
+    let mut story = Story::begin_under_server_1(Plan { session_timeout_ms: timeout_ms as i32, ..three_voters() });
+    story.prefer("1,2", &THREE);
+    let client = story.connect(Server(1));
+    story.call(client, create_ephemeral("/lock", "of a client that dies with its member"));
+    story.stop(Server(1));
+    let died_at = story.world.now;
+    story.start(Server(1));
+    story.wait_until("all members serve", |story| story.world.serves());
+    story.wait(DELAY_MS);
+
+    story.pause(Server(0), 2 * DELAY_MS);
+    story.expect_leader(Server(2), DELAY_MS);
+    story.wait_until("it has handed over", |story| story.leader() != Server(2) && story.world.serves());
+    story.wait_until("the lock is free", |story| story.data(Server(1), "/lock").is_none());
+
+    let kept_ms = story.world.now - died_at;
+    assert!(kept_ms < timeout_ms + DELAY_MS, "CALM-5: it stays for {kept_ms} ms");
+    story.end();
+}
+
+#[test]
 fn place_1_a_listed_leader_stays() {
     let (mut story, _) = begin_under_server_3(three_voters());
     story.prefer("1,3", &THREE);

@@ -46,6 +46,11 @@ impl Succession {
         self.deposed.get(&leader).is_some_and(|deposed| deposed.epoch == epoch)
     }
 
+    /// Whether a deposed leader may still report its silences. Only the leader of the next epoch can take them.
+    pub(crate) fn awaits_predecessor(&self, epoch: i64, now_ms: i64) -> bool {
+        self.deposed.values().any(|it| it.epoch + 1 == epoch && it.rejoined_ms.is_none() && now_ms < it.limit_ms)
+    }
+
     /// These members serve in `epoch`.
     pub(crate) fn note_live(&mut self, live: &[ServerId], epoch: i64, now_ms: i64) {
         for (_, deposed) in self.deposed.iter_mut().filter(|(id, it)| it.epoch < epoch && live.contains(id)) {

@@ -35,6 +35,8 @@ pub(in crate::member) struct Facts {
     pub voters: Voters,
     pub learners: Vec<Learner>,
     pub is_healthy: bool,
+    /// A hand-over before the deposed leader's return would give the sessions of dead clients a new timeout (CALM-5).
+    pub awaits_predecessor: bool,
     /// This leader's own answer to the running trial.
     pub consent: Option<Consent>,
     /// While a trial runs: the last rehearsal with its round, unless another one has begun.
@@ -177,7 +179,7 @@ impl Placement {
     pub(crate) fn tick(&mut self, facts: &Facts, preference: &Preference, now_ms: i64) -> Option<Action> {
         self.watch_health(facts, now_ms);
 
-        let is_pausing = self.retry.is_some_and(|(_, until_ms)| now_ms < until_ms);
+        let is_pausing = facts.awaits_predecessor || self.retry.is_some_and(|(_, until_ms)| now_ms < until_ms);
         let Some(reason) = self.reason(facts, preference, now_ms).filter(|_| !is_pausing) else {
             self.trial = None;
             return None;

@@ -27,6 +27,7 @@ impl View<'_> {
             voters: Voters::of(quorum.membership.active()),
             learners: leading.learners.links().filter_map(|link| self.learner_on(link, leading)).collect(),
             is_healthy: !quorum.vitals.is_sick(quorum.me),
+            awaits_predecessor: clients.succession.awaits_predecessor(self.status.epoch(), now.ms()),
             consent: trial.map(|trial| consent(trial, None, clients, quorum, settings)),
             rehearsal: trial.and_then(|_| quorum.rehearser.finished_round(now)),
         })
