@@ -2,8 +2,8 @@
 //!
 //! A member that holds connections through an election must close those that their clients have abandoned (ORDER-2). It
 //! compares its log with the next leader's, as Zab does with transactions. "Moved sessions" in
-//! `docs/contributing/internals.md` has the argument. Must not depend on the member; `member/clients/sessions/move_log.rs`
-//! drives it.
+//! `docs/contributing/leader-changes.md` has the argument. Must not depend on the member;
+//! `member/clients/sessions/move_log.rs` drives it.
 
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::session::SessionId;

@@ -1,5 +1,5 @@
 //! Decides when a voter *stands back*: it takes part in an election, but is no candidate. Must not depend on `Member`;
-//! [`crate::member::step::election`] supplies the facts. `docs/contributing/internals.md` has the argument for its safety.
+//! [`crate::member::step::election`] supplies the facts. `docs/contributing/leader-changes.md` argues why it is safe.
 //!
 //! Among equal logs the highest id wins, even if it cannot serve. So a server that has won the last election, and did
 //! not get to serve, lets another voter win, the *substitute*. The other running voters must be an intact quorum.
