@@ -281,7 +281,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the certificate of a connected client expires in {{ $value | humanizeDuration }}"
           description: "After that, the client cannot reconnect. `oxkeeper session` shows each client's identity and the expiry of its certificate."
-          runbook: "docs/reference/incident.md#see-who-is-connected"
+          runbook: "docs/routine/questions.md#who-is-connected"
       - alert: OxkeeperSessionSecretsDiffer
         expr: count by (cluster, namespace, job, secret) (oxkeeper_session_secret_accepted) < on (cluster, namespace, job) group_left () count by (cluster, namespace, job) (count by (cluster, namespace, job, instance) (oxkeeper_session_secret_accepted)) and on (cluster, namespace, job, secret) oxkeeper_session_secret_in_use
         for: 1m
@@ -318,7 +318,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
           description: "The kernel throttles or kills the server at the limit. Raise the limit, and set memoryBudgetInMb below it."
-          runbook: "docs/reference/configuration.md#budgets-and-rate-limits"
+          runbook: "docs/reference/limits.md#budgets-and-rate-limits"
       - alert: ZooKeeperManyWatches
         expr: watch_count > 1000000
         for: 15m

@@ -1,5 +1,5 @@
 # A drop-in replacement for the official zookeeper image, with the same variables (ZOO_MY_ID, ZOO_SERVERS, ZOO_CFG_EXTRA, ...),
-# directories (/conf, /data, /datalog, /logs), ports and command. See docs/reference/installation-methods.md. Build it from the repository root:
+# directories (/conf, /data, /datalog, /logs), ports and command. See docs/deploy/container.md. Build it from the repository root:
 #   docker build -f docker/Dockerfile -t oxkeeper .
 #
 # Build arguments:

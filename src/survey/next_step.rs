@@ -7,7 +7,7 @@ use crate::wire::printable::escape;
 
 const STANDBY_PAGE: &str = "docs/emergency/standby-site.md";
 
-const RUNS_TWICE: &str = "stop the wrong server. See \"Two servers with one id\" in docs/reference/without-setup.md";
+const RUNS_TWICE: &str = "stop the wrong server. See \"Two servers with one id\" in docs/reference/troubleshooting.md";
 const FAILS_ELECTION: &str =
     "apply the remedy in the warning. See \"The next election may fail\" in docs/reference/troubleshooting.md";
 const OTHER: &str = "look up the warning in docs/emergency/README.md";

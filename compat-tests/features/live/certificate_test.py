@@ -3,12 +3,11 @@
 import asyncio
 import base64
 import hashlib
-import re
 import subprocess
 
 import pytest
 from harness.aio import until
-from harness.programs import ROOT, Program, java, under_test
+from harness.programs import Program, java, under_test
 
 from .reload_test import MODULE
 from .scenario import Scenario, configure, replace
@@ -127,13 +126,19 @@ class Certificates(Scenario):
         return (f"-Djava.security.auth.login.config={jaas} -Dzookeeper.client.secure=true "
                 f"-Dzookeeper.ssl.keyStore.location={self.directory}/host.pem -Dzookeeper.ssl.trustStore.location={self.directory}/ca.pem")
 
-    async def start_secured_example(self) -> None:
-        page = (ROOT / "docs/reference/security.md").read_text().replace("/etc/zookeeper", str(self.directory))
+    async def start_secured(self) -> None:
         digest = base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
-        lines = re.findall(r"cat >> zoo.cfg <<END\n(.*?)END", page, re.DOTALL)[0].replace("$hash", digest)
-        # One CA stands for the example's three, and the members cannot share a metrics port. release/docs runs it unchanged.
-        lines = re.sub(r"[\w-]+-ca\.pem", "ca.pem", lines)
-        settings = dict(line.split("=", 1) for line in lines.split() if not line.startswith("metricsProvider."))
+        switches = ("sslQuorum", "sslQuorumReloadCertFiles", "admin.forceHttps", "admin.needClientAuth", "admin.requireAdministrator",
+                    "sessionRequireClientSASLAuth", "statusReport.enabled")
+        settings = dict.fromkeys(switches, "true") | {
+            "authProvider.sasl": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+            "DigestAuthenticationProvider.superDigest": f"super:{digest}",
+            "session.secretFile": f"{self.directory}/session.secret",
+            "fips-mode": "false",
+        }
+        for prefix in "ssl", "ssl.quorum":
+            settings[f"{prefix}.keyStore.location"] = f"{self.directory}/host.pem"
+            settings[f"{prefix}.trustStore.location"] = f"{self.directory}/ca.pem"
         replace(self.directory / "session.secret", "0123456789abcdef" * 4)
         self.prepare([Program(under_test().command, (f"-Djava.security.auth.login.config={self.directory}/jaas.conf",))] * 3, settings)
         self.environment.update(CLIENT_JVMFLAGS=self.client_flags("admin", "admin"), OXKEEPER_AUTH="digest:super:secret")
@@ -146,12 +151,12 @@ class Certificates(Scenario):
         await self.run_tool("cli", "-q", "setAcl", "/", "sasl:admin:cdrwa,sasl:app:cr")
 
     @pytest.mark.java("curator")
-    async def test_the_secured_example_gets_a_new_limit_password_and_ca_under_curator(self) -> None:
+    async def test_a_secured_ensemble_gets_a_new_limit_password_and_ca_under_curator(self) -> None:
         old, new = self.certify("old"), self.certify("new")
         replace(self.directory / "ca.pem", old)
         replace(self.directory / "host.pem", self.issue("old"))
         self.write_logins("first")
-        await self.start_secured_example()
+        await self.start_secured()
         top = await self.run_tool("top", "--once", "--interval", 0.1, "localhost", OXKEEPER_SERVER=self.ensemble.connect_string(1))
         self.assertEqual(top.count("oxkeeper top"), 3, top)
 

@@ -3,7 +3,7 @@
 
 NAME is "pages" (links and length) or a procedure of procedures.py. Without names, all of these run, and one journey from bare hosts.
 "journeys" runs all of journeys.py, and "package/NAME" or "source/NAME" one of them.
-"secured" runs the procedures on the secured example, and "secured/NAME" one of them.
+"secured" runs the procedures on an ensemble with its own TLS and SASL files, and "secured/NAME" one of them.
 "bundles" runs the procedures for emergencies and restarts after `oxkeeper setup`, and "bundles/NAME" one of them.
 "setup" runs all of setup_journeys.py, and "setup/NAME" one of them.
 "applications/NAME" runs one of applications.py, after applications.sh has fetched its software.

@@ -1,16 +1,14 @@
 """The ways from one page to the next: each begins on bare hosts, with the first line of Install, under a watcher."""
 
-import json
 import shlex
 from collections.abc import Callable
 
 import procedures
 from procedures import MEMBERS, cli, expect, expect_app
 from reader import PACKAGE, WITHOUT_PACKAGE, Failure, PlainReader, Reader
-from secured import PAGE, SECRETS, SecuredReader
+from secured import BundleReader
 from watcher import PLAIN_PORT, SECURE_PORT, Watcher
 
-APPLICATION = "Add an application"
 AS_APP = (
     "export OXKEEPER_SERVER=zk1:2281 CURL_CA_BUNDLE=members-ca.pem CLIENT_JVMFLAGS='-Djava.security.auth.login.config=app.jaas "
     "-Dzookeeper.client.secure=true -Dzookeeper.ssl.keyStore.location=app.pem -Dzookeeper.ssl.trustStore.location=members-ca.pem'\n"
@@ -30,25 +28,7 @@ server.9=app1:2888:3888:observer
 """
 
 
-def add_application(reader: Reader, name: str, host: str) -> None:
-    """The certificate names the host, so only its CA can keep that host out of the quorum."""
-    values = {"clients app": f"clients {host}", "/app": f"/{name}", "user_app": f"user_{name}", "sasl:app": f"sasl:{name}"}
-    values |= {'"app"': f'"{name}"', "app-secret": f"{name}-secret"}
-    reader.follow(PAGE, APPLICATION, steps=[1], values=values)
-    for source, target in (f"{host}.pem", "app.pem"), ("members-ca.pem", "members-ca.pem"):
-        reader.shell(host, f"printf '%s\\n' {shlex.quote(reader.shell('zk1', f'cat {SECRETS}/{source}'))} >{target}")
-    reader.follow(PAGE, APPLICATION, steps=[2], values=values, aliases={"app1": host})
-
-
-def hold_lock(reader: Reader, name: str, host: str) -> str:
-    """Returns the owner's session id."""
-    create = f"create -e /{name}/lock owner auth::cdrwa"
-    reader.lab.start(host, f"{AS_APP}(echo {create}; sleep infinity) | oxkeeper cli -q --server zk1:2281,zk2:2281,zk3:2281")
-    reader.wait_for("zk1", f"oxkeeper cli --super -q ls /{name}", "lock")
-    return str(json.loads(reader.shell("zk1", f"oxkeeper session show /{name}/lock --json"))["session"]["id"])
-
-
-def expect_isolation(reader: Reader, owner: str, requires_sasl: bool = True) -> None:
+def expect_isolation(reader: Reader, owner: str) -> None:
     """The application on app1 has a valid certificate and login, and gets nothing of the one on app2, whose session is `owner`."""
     expect(reader.shell("app1", f"{AS_APP}oxkeeper cli -q get /app/config"), "v1", "the application's own znode")
 
@@ -57,7 +37,7 @@ def expect_isolation(reader: Reader, owner: str, requires_sasl: bool = True) -> 
     refusals = [(f"oxkeeper cli -q {command}", "insufficient permission") for command in denied]
     without_sasl = "CLIENT_JVMFLAGS+=' -Dzookeeper.sasl.client=false' oxkeeper cli -q get"
     refusals += [
-        (f"{without_sasl} /app/config", "auth") if requires_sasl else (f"{without_sasl} /billing/config", "insufficient permission"),
+        (f"{without_sasl} /billing/config", "insufficient permission"),
         ("oxkeeper 4lw zk1 2181 srvr", "refused"),
         *((f"oxkeeper 4lw zk1 2281 {word} true", "not in the whitelist") for word in ("dump", "cons", "wchp", "mntr")),
         (f"oxkeeper session expire {owner} --auth digest:app:app-secret", "certificate"),
@@ -86,35 +66,26 @@ def mark_tree(reader: Reader, watcher: Watcher) -> None:
     watcher.znodes_min = int(reader.shell("zk1", "oxkeeper 4lw srvr | sed -n 's/^Node count: //p'"))
 
 
-def deploy_secured(reader: Reader, watcher: Watcher) -> None:
-    procedures.start_ensemble(reader)
-    reader.follow(PAGE, "Protect the root")
-    add_application(reader, "app", "app1")
-    reader.follow(PAGE, "Admit Prometheus")
-    for host in MEMBERS:
-        expect("session secrets in session.secretFile" in reader.shell(host, "oxkeeper check --no-data"), True, f"{host} has a secret")
+def deploy(reader: Reader, watcher: Watcher) -> None:
+    procedures.deploy(reader)
     mark_tree(reader, watcher)
 
 
 def deploy_and_replace(reader: Reader, watcher: Watcher) -> None:
-    deploy_secured(reader, watcher)
-    owner = hold_lock(reader, "app", "app1")
-    add_application(reader, "billing", "app2")
-    expect_isolation(reader, hold_lock(reader, "billing", "app2"))
+    deploy(reader, watcher)
     procedures.replace(reader)
-    expect_app(reader, MEMBERS, "[config, lock]")
-    expect(f"ephemeralOwner = {owner}" in cli(reader, "stat /app/lock", "zk3"), True, "the lock's owner is the same")
+    expect_app(reader, MEMBERS)
 
 
 def add_members(reader: Reader, watcher: Watcher) -> None:
-    deploy_secured(reader, watcher)
+    deploy(reader, watcher)
     procedures.add_and_remove(reader)
     reader.lab.destroy("zk4")
     procedures.add_with_reconfig(reader)
 
 
 def restore_on_new_hosts(reader: Reader, watcher: Watcher) -> None:
-    deploy_secured(reader, watcher)
+    deploy(reader, watcher)
     procedures.restore_on_new_hosts(reader)
 
 
@@ -132,7 +103,7 @@ def watched(journey: Callable[[Reader, Watcher], None]) -> Callable[[Reader], No
         finally:
             watcher.stop()
 
-        port = SECURE_PORT if isinstance(reader, SecuredReader) else PLAIN_PORT
+        port = SECURE_PORT if reader.has_bundles else PLAIN_PORT
         wrong = {answer for answer in watcher.answers if answer.mode == "standalone" or answer.lacks_znodes or answer.port != port}
         expect(wrong, set(), "answers of a second tree, or of a server without its real configuration")
         expect(set(MEMBERS) - {answer.host for answer in watcher.answers}, set(), "members that the watcher has never reached")
@@ -145,9 +116,9 @@ JOURNEYS: dict[str, tuple[type[Reader], str, Callable[[Reader], None]]] = {
     f"{way}/{journey.__name__.replace('_', '-')}": (reader, installation, watched(journey))
     for reader, journey in (
         (PlainReader, migrate),
-        (SecuredReader, add_members),
-        (SecuredReader, deploy_and_replace),
-        (SecuredReader, restore_on_new_hosts),
+        (PlainReader, add_members),
+        (BundleReader, deploy_and_replace),
+        (BundleReader, restore_on_new_hosts),
     )
     for way, installation in (("package", PACKAGE), ("source", WITHOUT_PACKAGE))
 }

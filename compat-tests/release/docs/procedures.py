@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 
 import with_setup
 from reader import Failure, Reader
+from secured import SUPER_USER
 
 README = "README.md"
 OBSERVER = "docs/start/observer.md"
@@ -16,6 +17,7 @@ RESTART = "docs/routine/restart.md"
 SETTINGS = "docs/routine/change-settings.md"
 CONFINE = "docs/routine/confine.md"
 TAKE_BACKUP = "docs/routine/backup.md"
+QUESTIONS = "docs/routine/questions.md"
 EMERGENCY = "docs/emergency/README.md"
 MEMBER_DOWN = "docs/emergency/member-down.md"
 NO_QUORUM = "docs/emergency/no-quorum.md"
@@ -26,17 +28,17 @@ RESTORE = "docs/emergency/restore-backup.md"
 HOSTS_LOST = "docs/emergency/all-hosts-lost.md"
 STUCK_LOCK = "docs/emergency/stuck-lock.md"
 FLOOD = "docs/emergency/flood.md"
-ENSEMBLE = "docs/reference/without-setup.md"
+WITHOUT_SETUP = "docs/reference/without-setup.md"
 BACKUP = "docs/reference/backup-restore.md"
 RECOVERY = "docs/reference/recovery.md"
-INCIDENT = "docs/reference/incident.md"
-PAGES = [README, OBSERVER, MIGRATE, GO_BACK, SCHEDULE, RESTART, SETTINGS, CONFINE, TAKE_BACKUP]
+COMMANDS = "docs/reference/cli.md"
+PAGES = [README, OBSERVER, MIGRATE, GO_BACK, SCHEDULE, RESTART, SETTINGS, CONFINE, TAKE_BACKUP, QUESTIONS]
 PAGES += [EMERGENCY, MEMBER_DOWN, NO_QUORUM, DISK_FULL, WRONG_DATA, DELETED, RESTORE, HOSTS_LOST, STUCK_LOCK, FLOOD]
-PAGES += [ENSEMBLE, BACKUP, RECOVERY, INCIDENT]
+PAGES += [WITHOUT_SETUP, BACKUP, RECOVERY]
 
 MEMBERS = ["zk1", "zk2", "zk3"]
 DATA = "/var/lib/zookeeper/version-2"
-# The settings of the secured example that ZooKeeper 3.9 lacks.
+# The settings of `SecuredReader` that ZooKeeper 3.9 lacks.
 UNKNOWN_TO_JAVA = "metricsProvider|session.secretFile"
 RCLONE_CONF = "/etc/oxkeeper/rclone.conf"
 STANDALONE = "dataDir=/var/lib/zookeeper\nclientPort=2181\n"
@@ -69,15 +71,15 @@ def start(reader: Reader, unit: str, hosts: list[str], zoo_cfg: str) -> None:
 def configure_ensemble(reader: Reader) -> None:
     for host in MEMBERS:
         reader.install(host)
-    reader.follow(ENSEMBLE, "Deploy by hand", steps=[2])
+    reader.follow(WITHOUT_SETUP, "Files and keys", steps=[1])
 
 
 def start_ensemble(reader: Reader) -> None:
     configure_ensemble(reader)
-    reader.follow(ENSEMBLE, "Deploy by hand", steps=[3])
+    reader.follow(WITHOUT_SETUP, "Files and keys", steps=[2])
     for host in MEMBERS:
         reader.secure(host)
-    reader.follow(ENSEMBLE, "Deploy by hand", steps=[5])
+    reader.follow(WITHOUT_SETUP, "Files and keys", steps=[3])
     check_members(reader)
 
 
@@ -90,10 +92,19 @@ def deploy(reader: Reader) -> None:
         create_app(reader)
 
 
-def prepare_host(reader: Reader, host: str) -> None:
+def copy_configuration(reader: Reader, host: str) -> None:
     reader.install(host)
-    reader.follow(ENSEMBLE, "Prepare a new host", aliases={"zk4": host})
+    reader.follow(WITHOUT_SETUP, "Prepare a new host", steps=[1], aliases={"zk3": host})
     reader.secure(host)
+
+
+def init_without_tree(reader: Reader, host: str) -> None:
+    reader.follow(WITHOUT_SETUP, "Prepare a new host", steps=[2], values={" 3": f" {host[-1]}"}, aliases={"zk3": host})
+
+
+def prepare_host(reader: Reader, host: str) -> None:
+    copy_configuration(reader, host)
+    init_without_tree(reader, host)
 
 
 def create_app(reader: Reader) -> None:
@@ -107,7 +118,7 @@ def cli(reader: Reader, command: str, host: str = "zk1") -> str:
 
 
 def check_members(reader: Reader) -> None:
-    reader.follow(ENSEMBLE, "Check the members")
+    reader.follow(WITHOUT_SETUP, "Files and keys", steps=[4])
 
 
 def expect(actual: object, expected: object, what: str) -> None:
@@ -236,8 +247,8 @@ def handle_incidents(reader: Reader) -> None:
     reader.follow(FLOOD)
     reader.follow(STUCK_LOCK, values={"0x100004f2a1b0003": owner})
     reader.follow(SETTINGS, steps=[1, 2, 3])
-    for section in ("Spread the clients", "Delete leaked znodes"):
-        reader.follow(INCIDENT, section)
+    for section in ("rebalance", "Delete leaked znodes"):
+        reader.follow(COMMANDS, section)
     cli(reader, "delete /app/lock")
 
 
@@ -255,13 +266,12 @@ def upgrade_and_replace(reader: Reader) -> None:
 def replace(reader: Reader) -> None:
     reader.lab.destroy("zk3")
     if reader.has_bundles:
+        reader.install("zk3")
         reader.follow(with_setup.REPLACE)
         return
 
-    reader.follow(ENSEMBLE, "Replace a member by hand", steps=[2])
     prepare_host(reader, "zk3")
-    reader.follow(ENSEMBLE, "Replace a member by hand", steps=[4])
-    check_members(reader)
+    reader.follow(with_setup.REPLACE, steps=[3, 4])
 
 
 def grow_and_shrink(reader: Reader) -> None:
@@ -270,32 +280,38 @@ def grow_and_shrink(reader: Reader) -> None:
 
 
 def add_and_remove(reader: Reader) -> None:
+    """Carries out "Change members by restarts", which is in prose."""
+    add_line = "echo server.4=zk4:2888:3888 >>/etc/zookeeper/zoo.cfg"
+
+    def wait_for_all() -> None:
+        reader.shell("zk1", "oxkeeper status --wait")
+        reader.wait_for("zk4", "oxkeeper cli -q sync /", "Sync is OK")
+
     prepare_host(reader, "zk4")
-    reader.follow(ENSEMBLE, "Add a member", steps=[2, 3])
+    reader.shell("zk4", f"{add_line}; systemctl enable --now oxkeeper")
+    wait_for_all()
     for host in leader_last(reader, MEMBERS):
-        reader.follow(ENSEMBLE, "Add a member", steps=[4], on=host)
-        reader.follow(ENSEMBLE, "Add a member", steps=[3])
+        reader.shell(host, f"{add_line}; systemctl restart oxkeeper")
+        wait_for_all()
     expect_voters(reader, [*MEMBERS, "zk4"])
     expect_app(reader, ["zk4"])
 
-    # Step 2 says what to do if the member to remove is the leader.
     if leader_last(reader, [*MEMBERS, "zk4"])[-1] == "zk4":
-        reader.shell("zk4", "oxkeeper move-leader")
-    reader.follow(ENSEMBLE, "Remove a member", steps=[2])
+        reader.shell("zk4", "oxkeeper move-leader; oxkeeper status --wait")
     for host in leader_last(reader, MEMBERS):
-        reader.follow(ENSEMBLE, "Remove a member", steps=[3], on=host)
+        reader.shell(host, r"sed -i '/^server\.4=/d' /etc/zookeeper/zoo.cfg; systemctl restart oxkeeper")
         check_members(reader)
-    reader.follow(ENSEMBLE, "Remove a member", steps=[5])
+    reader.shell("zk4", "systemctl disable --now oxkeeper")
     expect_voters(reader, MEMBERS)
     expect_app(reader, MEMBERS)
 
 
 def add_with_reconfig(reader: Reader) -> None:
     for host in leader_last(reader, MEMBERS):
-        reader.follow(ENSEMBLE, "Enable reconfig", on=host)
+        reader.shell(host, f"printf '%s\\n' reconfigEnabled=true {SUPER_USER} >>/etc/zookeeper/zoo.cfg; systemctl restart oxkeeper")
         check_members(reader)
-    prepare_host(reader, "zk4")
-    reader.follow(ENSEMBLE, "Add a member with reconfig")
+    copy_configuration(reader, "zk4")
+    reader.follow(WITHOUT_SETUP, "Change members with reconfig", steps=[1])
     wait_until_serving(reader, [*MEMBERS, "zk4"])
     expect_voters(reader, [*MEMBERS, "zk4"])
     expect_app(reader, ["zk4"])
@@ -304,7 +320,7 @@ def add_with_reconfig(reader: Reader) -> None:
 def reconfig(reader: Reader) -> None:
     deploy(reader)
     add_with_reconfig(reader)
-    reader.follow(ENSEMBLE, "Remove a member with reconfig")
+    reader.follow(WITHOUT_SETUP, "Change members with reconfig", steps=[2])
     check_members(reader)
     expect_voters(reader, MEMBERS)
     reader.follow(RECOVERY, "Replace the server list")
@@ -347,12 +363,14 @@ def restore_on_new_hosts(reader: Reader) -> None:
     for host in MEMBERS:
         reader.lab.destroy(host)
     if reader.has_bundles:
+        for host in MEMBERS:
+            reader.install(host)
         reader.follow(HOSTS_LOST)
     else:
         configure_ensemble(reader)
         for host in MEMBERS:
             reader.secure(host)
-        reader.follow(BACKUP, "Restore on new hosts by hand")
+            init_without_tree(reader, host)
         reader.follow(HOSTS_LOST, steps=[4, 5])
     expect_app(reader, MEMBERS)
 
@@ -450,7 +468,7 @@ def restore_point_in_time(reader: Reader) -> None:
 
 def restore_subtree(reader: Reader) -> None:
     values = delete_by_mistake(reader)
-    reader.follow(BACKUP, "Find who changed a znode")
+    reader.follow(QUESTIONS, "Who changed or deleted this znode?")
     reader.follow(DELETED, "Restore one subtree", values=values)
     expect_app(reader, MEMBERS, "[after, before, config]")
     for path in ("/app/before", "/app/after"):
@@ -458,7 +476,7 @@ def restore_subtree(reader: Reader) -> None:
     cli(reader, "deleteall /app")
     reader.follow(DELETED, "Undo a deleteall")
     expect_app(reader, MEMBERS)
-    reader.follow(BACKUP, "Back up continuously")
+    reader.follow(BACKUP, "What a backup holds")
     cli(reader, "create /app/followed")
     reader.wait_for("zk1", "oxkeeper txnlog range /mnt/backup/week-47 0 0xffffffffff", "/app/followed")
 
@@ -502,7 +520,6 @@ def lost_quorum(reader: Reader) -> None:
         reader.lab.destroy(host)
         if not reader.has_bundles:
             prepare_host(reader, host)
-            reader.shell(host, f"oxkeeper init --myid {host[-1]} --no-initialize")
     reader.follow(NO_QUORUM, "Recover from quorum loss", steps=None if reader.has_bundles else [1, 3, 4, 5])
     expect(reader.shell("zk3", "oxkeeper setting /etc/zookeeper/zoo.cfg maxClientCnxns"), "500", "a changed setting on a new host")
     expect_app(reader, MEMBERS)
@@ -531,7 +548,7 @@ def superseded_files(reader: Reader) -> None:
 
 
 def confine(reader: Reader) -> None:
-    start(reader, "oxkeeper", MEMBERS, f"{THREE_MEMBERS}DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n")
+    start(reader, "oxkeeper", MEMBERS, f"{THREE_MEMBERS}{SUPER_USER}\n")
     as_super = {command: f"OXKEEPER_AUTH=digest:super:secret {command}" for command in ("oxkeeper reload", "oxkeeper status")}
     as_billing = "oxkeeper cli -q --auth digest:billing:secret"
 

@@ -27,7 +27,7 @@ class Reader:
     app_acl = "sasl:app:cdrwa"
     """The ACL of the application's znodes. In a secured ensemble, only the super user passes it on a member's host."""
     has_bundles = False
-    """Whether the procedures deploy with `oxkeeper setup`, or by hand."""
+    """Whether the procedures deploy with `oxkeeper setup`, or without it."""
 
     def __init__(self, lab: Lab, installation: str | None = None) -> None:
         self.lab = lab

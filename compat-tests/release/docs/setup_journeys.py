@@ -157,13 +157,13 @@ def deploy_and_replace(reader: Reader) -> None:
     expect_other_server_untouched(reader)
     expect_help_after_mistakes(reader)
 
-    # The second application arrives with a changed setting. The first one's files get the names of the example by hand.
+    # The second application arrives with a changed setting. The first one's files get the names that `expect_isolation` uses.
     reader.shell("admin", "echo enforceQuota=true >>ensemble/zoo.cfg")
     reader.shell("zk1", "cp -r zk1 old-bundle")
     with_setup.add_application(reader, "billing", "app2")
     expect_refusal(reader, "zk1", "oxkeeper setup install old-bundle --replace", "not newer")
     reader.shell("app1", "etc=/etc/zookeeper-app; ln -s $etc/client.pem app.pem; ln -s $etc/jaas.conf app.jaas; ln -s $etc/members-ca.pem")
-    journeys.expect_isolation(reader, hold_lock(reader, "billing", "app2"), requires_sasl=False)
+    journeys.expect_isolation(reader, hold_lock(reader, "billing", "app2"))
     expect_closed_quotas(reader)
 
     with_setup.admit_prometheus(reader)
@@ -355,7 +355,7 @@ def confine(reader: Reader) -> None:
 
 
 def java_member(reader: Reader) -> None:
-    """The hosts turn off confinement, and the secret by the steps of the security page. Then zk3 runs Java, also as the leader."""
+    """The hosts turn off confinement, and the secret by the steps of the manual. Then zk3 runs Java, also as the leader."""
     owner = deploy(reader)
 
     def on_members(command: str) -> None:

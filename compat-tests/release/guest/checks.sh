@@ -37,7 +37,7 @@ new_server() {
     grep -q ^dataDir $CONFIG || echo dataDir=$DATA >>$CONFIG
 }
 
-# The steps of docs/reference/migration-cases.md, on Debian's unchanged zoo.cfg, which keeps the data in /tmp. It must be the first check.
+# The steps of docs/start/migrate.md, on Debian's unchanged zoo.cfg, which keeps the data in /tmp. It must be the first check.
 check_migration() {
     echo 1 >/etc/zookeeper/conf/myid
     echo 'JAVA_OPTS="-Xint -Xverify:none -XX:+UseSerialGC -Dzookeeper.admin.enableServer=false"' >>/etc/default/zookeeper

@@ -93,7 +93,7 @@ def has_session_secret(zk: Release) -> bool:
 
 
 def incident(zk: Release) -> None:
-    """The commands of docs/reference/incident.md, where only the super user has permissions."""
+    """The commands for an emergency, where only the super user has permissions."""
     follower = next(ordinal for ordinal in zk.cluster.pods if "Mode: follower" in zk.run(ordinal, "oxkeeper 4lw srvr"))
 
     def says(command: str, *expected: str) -> None:

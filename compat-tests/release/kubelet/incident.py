@@ -1,4 +1,4 @@
-"""The commands of docs/reference/incident.md under `kubectl exec`, without further options, on a release with every option for security."""
+"""The commands for an emergency under `kubectl exec`, without further options, on a release with every option for security."""
 
 import contextlib
 import re

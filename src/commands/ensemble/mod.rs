@@ -206,7 +206,7 @@ impl Target {
                 let (text, _) = read.map_err(|error| {
                     let hint = match error.code() {
                         Some(ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH) => {
-                            ". The server requires a login; see \"Common options\" in docs/reference/cli.md"
+                            ". The server requires a login; see \"The command-line tools\" in docs/reference/security.md"
                         }
                         _ => "",
                     };

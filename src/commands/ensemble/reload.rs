@@ -14,7 +14,8 @@ use crate::wire::printable::escape;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const QUORUM_TLS_WARNING: &str = "a member that restarts with another sslQuorum rejoins only if all have portUnification=true. \
-     Restart all members with that setting first. See \"Secure a running ensemble\" in docs/reference/security.md";
+     Restart all members with that setting first. See \"Turn TLS between members on or off\" in \
+     docs/reference/security.md";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

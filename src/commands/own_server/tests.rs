@@ -15,7 +15,7 @@ struct Site {
 }
 
 impl Site {
-    /// The host of server.3, with these lines in zoo.cfg and the environment of the manual's secured example.
+    /// The host of server.3, with these lines in zoo.cfg and the environment of a bundle.
     fn new(lines: &str) -> Site {
         let flags = format!(
             "JVMFLAGS=-D{JAAS_FILE}=/server.jaas\nCLIENT_JVMFLAGS='-D{JAAS_FILE}=HOME/jaas.conf -D{SECURE}=true \

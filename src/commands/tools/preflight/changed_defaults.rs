@@ -77,7 +77,7 @@ const CHANGES: &[Change] = &[
     Change {
         applies: |config| config.volatile_logs && !config.data_log_dir.starts_with(&config.data_dir),
         what: "a container that has lost its transaction logs starts by itself only after a clean stop of this release",
-        remedy: "Keep dataLogDir in a volume, and see \"Volumes\" in docs/reference/installation-methods.md",
+        remedy: "Keep dataLogDir in a volume, and see \"Volumes\" in docs/deploy/container.md",
     },
 ];
 
