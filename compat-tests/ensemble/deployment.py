@@ -5,6 +5,7 @@ import shlex
 import shutil
 import subprocess
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -164,7 +165,9 @@ class Deployment(Members):
 def transfer(source: Path, target: Path, *patterns: str, how: Callable[[Path, Path], object] = shutil.copy2) -> None:
     target.mkdir(parents=True, exist_ok=True)
     for file in [file for pattern in patterns or ["*"] for file in source.glob(pattern) if file.is_file()]:
-        how(file, target / file.name)
+        # A running server may have renamed a temporary file meanwhile.
+        with suppress(FileNotFoundError):
+            how(file, target / file.name)
 
 
 Procedure = Callable[[Deployment], None]

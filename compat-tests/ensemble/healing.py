@@ -101,7 +101,7 @@ def newest_log(files: Path) -> Path:
 def remove(files: Path, pattern: str) -> None:
     for path in files.glob(pattern):
         if path.is_file():
-            path.unlink()
+            path.unlink(missing_ok=True)
 
 
 def flip_snapshots(files: Path) -> None:

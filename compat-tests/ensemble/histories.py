@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from harness import programs
 from harness.client import Client, mode
+from harness.live_files import any_contains
 from harness.scenarios import OLDER_RELEASE, Row, needs_of, scenarios
 from harness.server import wait_for
 
@@ -45,7 +46,7 @@ def choose(servers: Deployment, id: int, writes: list[str], command: str = RECOV
 
 def has_kept(servers: Deployment, id: int, path: str) -> bool:
     """A purge reaches the subdirectories history-*, so they do not count."""
-    return any(path.encode() in file.read_bytes() for file in servers.config(id).parent.glob("*/version-2/[!h]*/log.*"))
+    return any_contains(servers.config(id).parent.glob("*/version-2/[!h]*/log.*"), path)
 
 
 def rolled_back_member(servers: Deployment, is_noticed: bool) -> None:

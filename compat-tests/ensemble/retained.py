@@ -11,6 +11,7 @@ import pytest
 from harness import programs
 from harness.client import Client
 from harness.ensemble import OX3, Ensemble
+from harness.live_files import any_contains, copy_finished, finished
 from harness.load import check_everything
 from harness.scenarios import MORE_JAVA, OLDER_RELEASE, needs_of
 from harness.server import wait_for
@@ -40,7 +41,7 @@ def configure(ensemble: Ensemble, n: int, line: str) -> None:
 
 
 def save(ensemble: Ensemble, place: str, n: int = 2) -> None:
-    shutil.copytree(ensemble.files(n), Path(ensemble.folder, place), ignore=shutil.ignore_patterns("*.tmp"))
+    copy_finished(ensemble.files(n), Path(ensemble.folder, place))
 
 
 def start_java_at(ensemble: Ensemble, n: int, place: str) -> None:
@@ -61,7 +62,7 @@ def leave_a_gap(ensemble: Ensemble, changes_epoch: bool, writes_after: bool = Tr
     paths += write(ensemble, "edge")
     ensemble.kill(1)
     save(ensemble, "edge", 1)
-    old = {file.name for pattern in ("log.*", "snapshot.*") for file in ensemble.files(1).glob(pattern)}
+    old = {file.name for pattern in ("log.*", "snapshot.*") for file in finished(ensemble.files(1), pattern)}
 
     paths += write(ensemble, "inside")
     save(ensemble, "inside")
@@ -76,7 +77,7 @@ def leave_a_gap(ensemble: Ensemble, changes_epoch: bool, writes_after: bool = Tr
     ensemble.start(1)
     ensemble.leader()
     assert old <= {file.name for file in ensemble.files(1).iterdir()}
-    assert all(file.is_file() for file in ensemble.files(1).iterdir())
+    assert not any(file.is_dir() for file in ensemble.files(1).iterdir())
 
     # The tools work before the member has logged anything.
     listed = subprocess.run([*programs.tool(), "history", "/", ensemble.files(1)], capture_output=True, text=True, check=False)
@@ -128,7 +129,7 @@ def test_the_tools_tell_a_harmless_gap_from_one_that_java_could_span() -> None:
 
         # Java would replay the new log on the old snapshot, even without the old log.
         for pattern, has_gap in (("log.*", True), ("snapshot.*", False)):
-            for file in sorted(ensemble.files(1).glob(pattern), key=lambda file: int(file.suffix[1:], 16))[:-1]:
+            for file in sorted(finished(ensemble.files(1), pattern), key=lambda file: int(file.suffix[1:], 16))[:-1]:
                 file.unlink()
             checked = run("check", "--for-java", "3.9", ensemble.config(1))
             assert ("could span a gap" in checked.stdout) == has_gap, checked
@@ -275,7 +276,7 @@ def test_a_new_leader_writes_a_snapshot() -> None:
         ensemble.kill(3)
 
         files = ensemble.files(ensemble.leader())
-        wait_for(lambda: any(b"/before-2" in snapshot.read_bytes() for snapshot in files.glob("snapshot.*")))
+        wait_for(lambda: any_contains(finished(files, "snapshot.*"), "/before-2"))
 
 
 def test_a_backup_holds_one_tree() -> None:

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from harness.client import Client, mode, text, word
+from harness.live_files import finished
 from harness.load import Load, check_everything
 from harness.scenarios import ONLY_JAVA, scenarios
 from harness.server import wait_for
@@ -202,7 +203,7 @@ def cron_by_count(servers: Deployment) -> None:
         servers.add(10)
     for id in THREE:
         for pattern in DATA:
-            for file in sorted(servers.files(id).glob(pattern), key=zxid_of)[:-3]:
+            for file in sorted(finished(servers.files(id), pattern), key=zxid_of)[:-3]:
                 file.unlink()
     servers.restart()
 

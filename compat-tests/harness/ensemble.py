@@ -14,6 +14,7 @@ from typing import Self
 
 from . import programs
 from .client import Client, mode, word
+from .live_files import any_contains
 from .server import Server
 from .site import EMPTY_SITE, Site
 from .wire import NO_NODE, Address, ZkError
@@ -104,7 +105,7 @@ class Ensemble:
 
     def has_logged(self, n: int, path: str) -> bool:
         directory = self.members[n].data_log or self.members[n].data
-        return any(path.encode() in file.read_bytes() for file in directory.glob("version-2/log.*"))
+        return any_contains(directory.glob("version-2/log.*"), path)
 
     def start(self, *numbers: int) -> None:
         for n in numbers or self.kinds:

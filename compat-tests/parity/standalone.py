@@ -9,6 +9,7 @@ from pathlib import Path
 
 from harness import datafiles, wire
 from harness.client import Client, ZkError, mode
+from harness.live_files import finished
 from harness.programs import Program
 from harness.server import SETTINGS, Server, wait_for
 from harness.wire import Op, integer, text
@@ -51,7 +52,7 @@ def started(server: Server) -> str:
 
 
 def newest(server: Server, pattern: str) -> Path:
-    return max((server.data / "version-2").glob(pattern), key=lambda path: int(path.suffix[1:], 16))
+    return max(finished(server.data / "version-2", pattern), key=lambda path: int(path.suffix[1:], 16))
 
 
 def write_three_znodes(server: Server) -> None:
@@ -209,7 +210,7 @@ def files_removed_while_running(program: Program, home: Path) -> str:
     with configured(program, home) as server:
         write_three_znodes(server)
         for path in (server.data / "version-2").iterdir():
-            path.unlink()
+            path.unlink(missing_ok=True)
 
         with suppress(AssertionError):
             wait_for(lambda: any(server.data.glob("version-2/snapshot.*")) and mode(server.address), 20)

@@ -323,7 +323,7 @@ def a_server_is_neglected(job: Job) -> None:
     # This directory is the only record of writes that were set aside.
     (server.data / "version-2/kept-1").mkdir()
     for snapshot in list(server.data.glob("version-2/snapshot.*")):
-        snapshot.unlink()
+        snapshot.unlink(missing_ok=True)
 
     context = ssl.create_default_context(cafile=store)
     context.load_cert_chain(store)

@@ -8,6 +8,7 @@ from time import monotonic
 import pytest
 from harness.aio import until
 from harness.connection import Connection, four_letter_word
+from harness.live_files import finished
 from harness.programs import Program, under_test
 from harness.session import LIBRARIES, Session
 from harness.wire import ZkError
@@ -104,7 +105,7 @@ class Reload(Scenario):
     async def test_autopurge_can_be_turned_on(self) -> None:
         await self.start([under_test()], {"snapCount": 10, "preAllocSize": 64})
         client = await self.connect(1)
-        while len(snapshots := list(self.members[1].data.glob("version-2/snapshot.*"))) < 6:
+        while len(snapshots := finished(self.members[1].data, "version-2/snapshot.*")) < 6:
             await can_create(client)
 
         async def is_purged() -> bool:

@@ -33,6 +33,7 @@ from harness.admin import SUPER_USER_LINES, move_leader
 from harness.disk import Disk
 from harness.hosted import HostedServer, quorum_tls
 from harness.hosts import Hosts, obstacle
+from harness.live_files import each_present
 from harness.programs import Program
 
 # A busy machine may be slow; a JVM is always.
@@ -435,7 +436,7 @@ class Campaign:
     def make_room(self):
         """A member whose disk fills up gets a new one, while the others have everything."""
         for n, member in self.members.items():
-            used = sum(os.path.getsize(os.path.join(at, name)) for at, _, names in os.walk(member.data) for name in names)
+            used = sum(each_present((Path(at, name) for at, _, names in os.walk(member.data) for name in names), os.path.getsize))
             if used > (DISK_MIB << 20) * 0.4 and self.quiet():
                 self.counts["new_disk"] += 1
                 member.kill()
