@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 from discovery import catalog, omissions, scripts
-from discovery.results import Results
 from discovery.verdicts import Verdicts
 from harness import programs
 
@@ -54,10 +53,6 @@ def pytest_configure(config: pytest.Config) -> None:
 
     if terminal := config.pluginmanager.get_plugin("terminalreporter"):
         config.pluginmanager.register(Verdicts(terminal))
-
-    # A pytest that a test starts must not record its results.
-    if results_file := os.environ.pop("TEST_RESULTS_FILE", ""):
-        config.pluginmanager.register(Results(results_file))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -140,19 +140,6 @@ def test_a_rust_test_that_no_module_includes_is_an_error(project):
     assert code != 0 and "does not run compat-tests/new/unlisted.rs, src/disabled.rs, src/tree/more_tests.rs:" in output, output
 
 
-def test_results_are_recorded_with_their_figures(project, tmp_path):
-    add(project, "a.py", "def test_it(record_property): record_property('summary', '1,200 + 34 states')")
-    add(project, "b/run.sh", "#!/bin/sh\necho 'PASS ext4 rounds=5'; echo 'PASS xfs rounds=6'; echo '2 passed, 0 failed, 0 skipped'")
-    add(project, "c/run.sh", "#!/bin/sh\necho '0 passed, 0 failed, 1 skipped'")
-
-    assert run(project, TEST_RESULTS_FILE=f"{tmp_path}/missing/results")[0] == 0
-    assert run(project, TEST_RESULTS_FILE=f"{tmp_path}/results")[0] == 0
-
-    results = [json.loads(line) for line in (tmp_path / "results").read_text().splitlines()]
-    assert results[::2] == [{"test": test} for test in ("new/a.py::test_it", "new/b/run.sh::b", "new/c/run.sh::c")]
-    assert [(one["passed"], one["figures"]) for one in results[1::2]] == [(1, {"states": 1234}), (2, {"rounds": 11}), (0, {})]
-
-
 def test_the_catalog_has_the_needs(project, tmp_path):
     add(project, "run.sh", '#!/bin/sh\n# scenario: needs=java:kafka,go load=all\n# scenario: name=long minutes=2 slow="it is long"')
     add(project, "table.py", "from harness.scenarios import scenarios\ntest = scenarios([('row', str, {1: 'release', 2: 'java38'})])")

@@ -107,8 +107,6 @@ class Run(pytest.Item):
         if totals := SUMMARY.fullmatch(line.rstrip()):
             self.user_properties.append(("totals", tuple(map(int, totals.groups()))))
             return
-        if line.startswith("PASS "):
-            self.user_properties.append(("verdict", line))
 
         capture = self.config.pluginmanager.getplugin("capturemanager")
         assert capture

@@ -21,7 +21,6 @@ ENVIRONMENT = """environment:
   OXKEEPER_CACHE          where jars and packages are kept (default target/compat-cache)
   STEP_SECONDS            a step that runs longer fails (default 3600; a slow step also gets three times its estimate)
   TEST_CORES              the cores that the steps share (default all); 0 runs the steps with servers one at a time
-  TEST_RESULTS            where the results are recorded for scripts/results (default target/test-results)
 """
 FIXED_STEPS = [RUST_TESTS, *SOURCE_CHECKS]
 

@@ -8,7 +8,6 @@ import sys
 import tempfile
 import time
 
-import records
 import seeds
 from catalog import collect, minutes
 from choice import choose, parse_arguments, print_list
@@ -46,12 +45,6 @@ def is_preparation(step: Step) -> bool:
     return any(step.name == one.name for one in PREPARATION)
 
 
-def record(job: Job, counts: Counts) -> None:
-    """pytest records the scenarios."""
-    if not job.step.scenarios and not is_preparation(job.step):
-        records.add(records.Result(job.step.name, *counts, seconds=round(job.seconds, 1)))
-
-
 def start(step: Step) -> Job:
     arguments = ["scenarios", *(scenario.id for scenario in step.scenarios)] if step.scenarios else [step.name]
     limit = number_from_environment("STEP_SECONDS", 3600 + SLOW_MARGIN * 60 * minutes(list(step.scenarios)))
@@ -69,7 +62,6 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
             while step := next_step(waiting, [job.demand() for job in running], passed, cores):
                 waiting.remove(step)
                 running.append(start(step))
-                record(running[-1], Counts())
             if not running:
                 break
             time.sleep(0.1)
@@ -77,7 +69,6 @@ def run(steps: list[Step], options: argparse.Namespace) -> dict[Job, Counts]:
                 if (counts := job.poll()) is not None:
                     running.remove(job)
                     results[job] = Counts(failed=counts.failed) if is_preparation(job.step) else counts
-                    record(job, counts)
                     report(job, counts, options.verbose)
     finally:
         for job in running:
@@ -101,7 +92,7 @@ def print_summary(steps: list[Step], results: dict[Job, Counts], started: float)
 
 def set_environment(options: argparse.Namespace) -> None:
     """Tells steps.sh and the scenarios what the command line has chosen."""
-    is_optimized = options.full or options.slow
+    is_optimized = options.full or options.slow or options.release
     os.environ.setdefault("OXKEEPER_TEST_PROFILE", "quick" if is_optimized else "dev")
     os.environ.setdefault("OXKEEPER_TEST_FEATURES", "vendored-openssl" if is_optimized else "")
 
@@ -117,10 +108,8 @@ def main() -> int:
     started = time.monotonic()
     steps = with_preparation(choose(options, collect, has_server=bool(os.environ.get("SERVER_CMD"))))
 
-    first_seeds = seeds.choose(options.fresh_seeds)
-    if first_seeds.are_fresh:
-        print("to repeat this run, set", *(f"{name}={seed}" for name, seed in first_seeds.values.items()), file=sys.stderr)
-    records.begin(first_seeds, is_long=options.slow or options.full)
+    if options.fresh_seeds or options.release:
+        print("to repeat this run, set", seeds.draw(), flush=True)
 
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:

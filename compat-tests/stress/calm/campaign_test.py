@@ -26,7 +26,7 @@ def batch(name: str, plans: int, *arguments: str) -> object:
 
 
 def seed_batch(name: str, seeds: list[int]) -> object:
-    """The name does not depend on the seeds, so that scripts/results finds the result of a run with fresh ones."""
+    """The name does not depend on the seeds, so that the release check can choose a batch."""
     return batch(name, len(seeds), "--seed", str(seeds[0]), "--plans", str(len(seeds)))
 
 
