@@ -25,7 +25,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Earlier releases are built from the history.
+          # The tests of the chart read earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare

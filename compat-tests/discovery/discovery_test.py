@@ -10,6 +10,8 @@ import sys
 import pytest
 from harness.programs import COMPAT
 
+STARTS_PYTEST = pytest.mark.slow(reason="starts another pytest, and checks only how tests are found", minutes=0.05)
+
 
 @pytest.fixture
 def project(tmp_path):
@@ -60,6 +62,7 @@ def test_a_program_that_prints_a_failure_fails_whatever_its_exit_code(project):
     assert (code, output.splitlines()[-1]) == (1, "0 passed, 1 failed, 0 skipped"), output
 
 
+@STARTS_PYTEST
 def test_the_totals_of_a_program_can_fail_it(project):
     add(project, "failed/run.sh", "#!/bin/sh\necho '3 passed, 1 failed, 0 skipped'")
     add(project, "empty/run.sh", "#!/bin/sh\necho '0 passed, 0 failed, 0 skipped'")
@@ -92,6 +95,7 @@ def test_a_shell_scenario_that_dies_fails(tmp_path, middle, passes):
     assert (done.returncode == 0) == passes, done
 
 
+@STARTS_PYTEST
 def test_a_test_that_would_not_run_is_an_error(project):
     table = "from harness.scenarios import scenarios\n"
     rows = "scenarios([('row', str, 1)])\n"
@@ -118,6 +122,7 @@ def test_a_test_that_would_not_run_is_an_error(project):
     assert set(re.findall(r"ERROR collecting new/([\w.]+)", output)) == set(omitted), output
 
 
+@STARTS_PYTEST
 def test_a_rust_test_that_no_module_includes_is_an_error(project):
     test = "#[test]\nfn works() {}\n"
     files = {
@@ -140,6 +145,7 @@ def test_a_rust_test_that_no_module_includes_is_an_error(project):
     assert code != 0 and "does not run compat-tests/new/unlisted.rs, src/disabled.rs, src/tree/more_tests.rs:" in output, output
 
 
+@STARTS_PYTEST
 def test_the_catalog_has_the_needs(project, tmp_path):
     add(project, "run.sh", '#!/bin/sh\n# scenario: needs=java:kafka,go load=all\n# scenario: name=long minutes=2 slow="it is long"')
     add(project, "table.py", "from harness.scenarios import scenarios\ntest = scenarios([('row', str, {1: 'release', 2: 'java38'})])")
@@ -157,6 +163,7 @@ def test_the_catalog_has_the_needs(project, tmp_path):
     ("needs=java:curater", "has no curater.xml"),
     ("need=java", "need is not a key"),
 ])
+@STARTS_PYTEST
 def test_wrong_markers_are_refused(project, line, message):
     add(project, "run.sh", f"#!/bin/sh\n# scenario: {line}")
 
@@ -164,6 +171,7 @@ def test_wrong_markers_are_refused(project, line, message):
     assert code != 0 and message in output
 
 
+@STARTS_PYTEST
 def test_java_must_be_declared(project):
     add(project, "run.sh", f"#!/bin/bash\n. {project}/lib/common.sh\nresolve zookeeper")
 
@@ -171,6 +179,7 @@ def test_java_must_be_declared(project):
     assert code == 1 and "pytest.mark.java" in output
 
 
+@STARTS_PYTEST
 def test_only_java_skips_the_tests_of_oxkeeper(project):
     add(project, "run.sh", '#!/bin/sh\n# scenario: needs=oxkeeper\necho "on $SERVER_CMD"')
 

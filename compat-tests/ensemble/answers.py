@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 from harness.client import Client, mode, word
 from harness.ensemble import Ensemble
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, scenarios
 from harness.server import wait_for
 from lib.free_ports import free_ports
 
@@ -130,5 +130,5 @@ BOTH = {1: "java", 2: "ox"}
 pytestmark = pytest.mark.java
 test = scenarios([
     ("java-and-ox-same-answers", same_answers, BOTH),
-    ("java-and-ox-same-answers-read-only", same_answers_read_only, BOTH),
+    ("java-and-ox-same-answers-read-only", same_answers_read_only, BOTH, MORE_JAVA),
 ])

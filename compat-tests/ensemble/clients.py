@@ -17,7 +17,7 @@ import pytest
 from harness import programs
 from harness.ensemble import JAVA3, OX3, Ensemble
 from harness.load import check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, scenarios
 from systems.flow import Flow, flow_command
 
 from .clients_hbase import hbase_kerberos
@@ -169,10 +169,10 @@ KAFKA = pytest.mark.java("kafka")
 HEAVY = pytest.mark.slow(reason="runs Kafka, HBase or Flink for minutes, and their JVMs need the whole machine", minutes=5)
 pytestmark = pytest.mark.load(1)
 test = scenarios([
-    ("migration", migration, JAVA3, *LIBRARIES),
+    ("migration", migration, JAVA3, *LIBRARIES, MORE_JAVA),
     ("leader-changes", leader_changes, OX3, *LIBRARIES),
     ("systems-leader-changes", systems_leader_changes, OX3, KAFKA, HEAVY),
-    ("kafka-leader-changes", lambda kinds: systems_leader_changes(kinds, ("kafka",)), OX3, KAFKA),
+    ("kafka-leader-changes", lambda kinds: systems_leader_changes(kinds, ("kafka",)), OX3, KAFKA, HEAVY),
     ("kafka-members-die", lambda kinds: system("kafka", kinds, members_die), OX3, KAFKA, HEAVY),
     ("hbase-members-die", lambda kinds: system("hbase", kinds, members_die), OX3, pytest.mark.java("hbase"), HEAVY),
     ("hbase-kerberos", hbase_kerberos, JAVA3, *LIBRARIES, pytest.mark.java("hbase"), pytest.mark.needs("kdc"), HEAVY),

@@ -15,7 +15,7 @@ from harness.client import Client
 from harness.disk import Disk
 from harness.ensemble import OX3, OX_LEADS, Ensemble
 from harness.load import check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, scenarios
 from harness.server import wait_for
 
 MIB = 64
@@ -117,5 +117,5 @@ pytestmark = pytest.mark.root
 test = scenarios([
     ("ox-copy-does-not-fit", copy_does_not_fit, OX3),
     ("ox-disk-of-the-leader-hangs", leader_hangs, OX3),
-    ("mixed-disk-of-the-leader-hangs", leader_hangs, OX_LEADS),
+    ("mixed-disk-of-the-leader-hangs", leader_hangs, OX_LEADS, MORE_JAVA),
 ])

@@ -16,7 +16,7 @@ from harness.client import Client, mode, word
 from harness.ensemble import JAVA3, OX3, Ensemble
 from harness.faults import freeze
 from harness.load import check_everything
-from harness.scenarios import MORE_JAVA, ONLY_JAVA, scenarios
+from harness.scenarios import MORE_JAVA, ONLY_JAVA, VARIANT, scenarios
 from harness.server import wait_for
 
 from .reconfig import Dynamic
@@ -275,13 +275,13 @@ test = scenarios([
     (f"{who}-{name}", run, kinds, *marks)
     for name, run in [("older-copy", older_copy), ("strange-later-epoch", lambda kinds: strange_folder(kinds, 9)),
                       ("strange-same-epoch", lambda kinds: strange_folder(kinds, 5))]
-    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3),
-                               ("java-among-ox", JAVA_AMONG_OX, MORE_JAVA), ("ox-among-java", OX_AMONG_JAVA)]
+    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3, *([VARIANT] if name == "strange-later-epoch" else [])),
+                               ("java-among-ox", JAVA_AMONG_OX, MORE_JAVA), ("ox-among-java", OX_AMONG_JAVA, MORE_JAVA)]
 ] + [
     (f"{who}-strange-earlier-epoch", lambda kinds: strange_folder(kinds, 2), kinds, *marks)
-    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3)]
+    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3, VARIANT)]
 ] + [
     ("java-leaves-a-hole-in-a-log", hole_in_a_log, JAVA_AMONG_OX),
-    ("java-finds-a-cut-off-copy", lambda kinds: copy_is_cut_off(kinds, True), OX_AMONG_JAVA),
-    ("java-finds-a-copy-without-its-epoch", lambda kinds: copy_is_cut_off(kinds, False), OX_AMONG_JAVA),
+    ("java-finds-a-cut-off-copy", lambda kinds: copy_is_cut_off(kinds, True), OX_AMONG_JAVA, MORE_JAVA),
+    ("java-finds-a-copy-without-its-epoch", lambda kinds: copy_is_cut_off(kinds, False), OX_AMONG_JAVA, MORE_JAVA),
 ])

@@ -16,7 +16,7 @@ from harness import programs
 from harness.client import Client, ZkError, mode
 from harness.ensemble import JAVA_LEADS, OX3, Ensemble, Kinds
 from harness.load import check_everything
-from harness.scenarios import MORE_JAVA, scenarios
+from harness.scenarios import MORE_JAVA, VARIANT, scenarios
 from harness.server import wait_for
 from lib.free_ports import free_ports
 
@@ -398,14 +398,14 @@ def scrubbing(kinds: Kinds) -> str:
 
 
 test = scenarios([
-    ("ox-damaged-log-snapshot-epoch", partial(damaged_follower, count=3), OX3),
+    ("ox-damaged-log-snapshot-epoch", partial(damaged_follower, count=3), OX3, VARIANT),
     ("ox-damaged-files", damaged_follower, OX3),
     ("java-leads-damaged-files", damaged_follower, JAVA_LEADS, MORE_JAVA),
     ("ox-memory-of-a-repair", memory_of_a_repair, OX3),
     ("ox-wiped-and-lagging", wiped_and_lagging, OX3),
-    ("ox-damaged-and-lagging", damaged_and_lagging, OX3),
-    ("ox-recreated-and-lagging", recreated_and_lagging, OX3),
-    ("java-lags-beside-damaged", damaged_and_lagging, {1: "ox", 2: "java", 3: "ox"}),
+    ("ox-damaged-and-lagging", damaged_and_lagging, OX3, VARIANT),
+    ("ox-recreated-and-lagging", recreated_and_lagging, OX3, VARIANT),
+    ("java-lags-beside-damaged", damaged_and_lagging, {1: "ox", 2: "java", 3: "ox"}, MORE_JAVA),
     ("ox-two-empty-members", partial(two_empty_members, keeps_survivor=True), OX3),
     ("ox-survivor-rejoins", partial(two_empty_members, keeps_survivor=False), OX3),
     ("ox-survivor-accepted-later-epoch", survivor_with_a_later_accepted_epoch, OX3),
@@ -413,12 +413,12 @@ test = scenarios([
     ("ox-foreign-diff", partial(two_empty_members, keeps_survivor=True, writes=60), OX3),
     ("ox-wiped-beside-leader", followers_wiped_beside_the_leader, OX3),
     ("ox-standalone-run", standalone_run, OX3),
-    ("java-leads-standalone-run", standalone_run, JAVA_LEADS),
+    ("java-leads-standalone-run", standalone_run, JAVA_LEADS, MORE_JAVA),
     ("ox-grows-by-restarts", grow_by_restarts, dict.fromkeys(range(1, 6), "ox")),
     ("java-ignores-server-lists", lists_in_leaderinfo, {1: "java", 2: "java", 3: "ox", 4: "ox"}, MORE_JAVA),
     ("ox-lost-quorum", lost_quorum, OX3),
-    ("ox-lost-quorum-no-autocreate", partial(lost_quorum, extra=["db.autocreate=false"]), OX3),
+    ("ox-lost-quorum-no-autocreate", partial(lost_quorum, extra=["db.autocreate=false"]), OX3, VARIANT),
     ("ox-emptied-start-first", emptied_members_start_first, OX3),
-    ("java-in-between", java_in_between, JAVA_LEADS),
+    ("java-in-between", java_in_between, JAVA_LEADS, MORE_JAVA),
     ("ox-scrubbing", scrubbing, OX3),
 ])

@@ -16,7 +16,14 @@ import pytest
 from harness import programs
 from harness.client import Client, mode
 from harness.live_files import any_contains
-from harness.scenarios import OLDER_RELEASE, Row, needs_of, scenarios
+from harness.scenarios import (
+    MORE_JAVA,
+    OLDER_RELEASE,
+    VARIANT,
+    Row,
+    needs_of,
+    scenarios,
+)
 from harness.server import wait_for
 
 from .deployment import FIVE, OTHERS, THREE, Deployment, Procedure, rows
@@ -386,6 +393,11 @@ PROCEDURES: dict[str, Procedure] = {
     "standalone-run-goes-on-in-its-copy": partial(copy_of_a_standalone_run, goes_on=2),
     "set-aside-writes-are-visible": set_aside_writes_are_visible,
 }
+# For each of these, CI has a procedure that leaves the members with similar files.
+VARIANTS = {
+    "rollback-unnoticed", "recover-without-autocreate", "recover-beside-empty", "restore-to-before-a-reconfig", "restore-to-new-hosts",
+    "standalone-run-restarts-after-a-copy", "standalone-run-goes-on-in-its-copy",
+}
 UNDER_STRACE: dict[str, Procedure] = {
     "unreadable-record": partial(unreadable_record, names=["memberState"]),
     "unreadable-record-and-copy": partial(unreadable_record, names=["memberState", "memberState.copy"]),
@@ -404,9 +416,10 @@ def rows_beside(other: str, *marks: pytest.MarkDecorator) -> list[Row]:
 
 
 test = scenarios([
-    *rows(PROCEDURES, "ox"),
+    *rows({name: one for name, one in PROCEDURES.items() if name not in VARIANTS}, "ox"),
+    *rows({name: one for name, one in PROCEDURES.items() if name in VARIANTS}, "ox", VARIANT),
     *rows(UNDER_STRACE, "ox", pytest.mark.needs("strace")),
-    *rows_beside("java"),
+    *rows_beside("java", MORE_JAVA),
     *rows(
         {"recover-beside-refounded-java": partial(recover_beside_a_refounded_ensemble, kind="java")},
         "ox",

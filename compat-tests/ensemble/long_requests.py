@@ -4,6 +4,7 @@ import struct
 import time
 from pathlib import Path
 
+import pytest
 from harness.client import OPEN_ACL, Client, text
 from harness.ensemble import OX3, Ensemble
 from harness.scenarios import scenarios
@@ -46,4 +47,5 @@ def large_session_ends(kinds: dict[int, str]) -> str:
         ensemble.end()
 
 
-test = scenarios([("ox-large-session-ends", large_session_ends, OX3)])
+LARGE = pytest.mark.slow(reason="creates 300,000 znodes, which takes a minute on a debug build", minutes=1)
+test = scenarios([("ox-large-session-ends", large_session_ends, OX3, LARGE)])

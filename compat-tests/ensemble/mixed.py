@@ -477,19 +477,21 @@ def unfit_requests(kinds):
 
 
 FIVE_MIXED, FIVE_JAVA = {1: "ox", 2: "java", 3: "ox", 4: "java", 5: "ox"}, {id: "java" for id in range(1, 6)}
+# A SNAP sync and a TRUNC sync between the two implementations, and a client that moves between them.
+MIXED_IN_CI = {"java-leads-everything-is-copied", "ox-leads-log-is-cut", "java-leads-syncs-between-writes", "ox-leads-watches-move"}
 test = scenarios([
-    (f"{who}-{name}", run, kinds, *marks)
+    (f"{who}-{name}", run, kinds, *([] if f"{who}-{name}" in MIXED_IN_CI else marks))
     for name, run in [
         ("log-is-cut", lambda kinds: taken_back(kinds, 0)), ("leader-is-overruled", lambda kinds: taken_back(kinds, 3)), ("everything-is-copied", everything_is_copied), ("watches-move", watches_move),
         ("quotas-and-reaping", quotas_and_reaping), ("syncs-between-writes", syncs_between_writes),
     ]
-    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3), ("java-leads", JAVA_LEADS), ("ox-leads", OX_LEADS)]
+    for who, kinds, *marks in [("java", JAVA3, ONLY_JAVA), ("ox", OX3), ("java-leads", JAVA_LEADS, MORE_JAVA), ("ox-leads", OX_LEADS, MORE_JAVA)]
 ] + [
     (f"{who}-groups-and-weights", groups_and_weights, kinds, *marks)
     for who, kinds, *marks in [("java", FIVE_JAVA, ONLY_JAVA), ("mixed", FIVE_MIXED, MORE_JAVA)]
 ] + [
     (f"{who}-observer-master", observer_master, dict(enumerate(kinds, 1)), *marks)
-    for who, kinds, *marks in [("java", ["java"] * 4, ONLY_JAVA), ("ox", ["ox"] * 4), ("java-observes", ["ox", "ox", "java", "java"]),
+    for who, kinds, *marks in [("java", ["java"] * 4, ONLY_JAVA), ("ox", ["ox"] * 4), ("java-observes", ["ox", "ox", "java", "java"], MORE_JAVA),
                        ("ox-observes", ["java", "java", "ox", "ox"], MORE_JAVA),
                        # With servers of the line before, 3.8.
                        ("java38-observes", ["ox", "ox", "java38", "java38"], OTHER_JAVA),
@@ -504,6 +506,6 @@ test = scenarios([
     ("java38-leads-watches-move", watches_move, {1: "ox", 2: "ox", 3: "java38"}, OTHER_JAVA),
 ] + [
     (f"{who}-two-with-an-oracle", two_with_an_oracle, dict(enumerate(kinds, 1)), *marks)
-    for who, kinds, *marks in [("ox", ["ox", "ox"]), ("java-first", ["java", "ox"]), ("ox-first", ["ox", "java"], MORE_JAVA),
+    for who, kinds, *marks in [("ox", ["ox", "ox"]), ("java-first", ["java", "ox"], MORE_JAVA), ("ox-first", ["ox", "java"], MORE_JAVA),
                                ("java", ["java", "java"], ONLY_JAVA)]
 ])

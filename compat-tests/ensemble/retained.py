@@ -96,7 +96,7 @@ def lead_from_the_gap(ensemble: Ensemble, kind: str) -> None:
 @pytest.mark.parametrize("changes_epoch", [pytest.param(False, marks=MORE_JAVA), True], ids=["same-epoch", "next-epoch"])
 @pytest.mark.parametrize(("source", "kind"), [
     ("ox", "ox"),
-    ("java", "ox"),
+    pytest.param("java", "ox", marks=MORE_JAVA),
     pytest.param("ox", "release", marks=needs_of("release")),
     # The last release that does not know history-*.
     pytest.param("ox", "release-487540e", marks=[*needs_of("release-487540e"), OLDER_RELEASE]),
@@ -279,6 +279,7 @@ def test_a_new_leader_writes_a_snapshot() -> None:
         wait_for(lambda: any_contains(finished(files, "snapshot.*"), "/before-2"))
 
 
+@pytest.mark.slow(reason="writes 300 MB to measure the memory of a backup", minutes=1)
 def test_a_backup_holds_one_tree() -> None:
     with Ensemble({1: "ox"}, extra=["standaloneEnabled=false", "snapCount=2000"]) as ensemble:
         ensemble.start()

@@ -18,7 +18,7 @@ from pathlib import Path
 from harness.client import Client, mode, text, word
 from harness.live_files import finished
 from harness.load import Load, check_everything
-from harness.scenarios import ONLY_JAVA, scenarios
+from harness.scenarios import ONLY_JAVA, VARIANT, scenarios
 from harness.server import wait_for
 from lib.free_ports import free_ports
 
@@ -586,8 +586,18 @@ PROCEDURES: dict[str, Procedure] = {
 
 # CI runs one procedure on Java too, which shows that the tools of these tests still work there.
 ON_JAVA_IN_CI = {"reset-standalone"}
+# For each of these, CI has a procedure that leaves the members with similar files.
+VARIANTS = {
+    "restore-into-empty", "restore-in-place-standalone", "restore-live-copy-standalone", "restore-fuzzy-snapshot-standalone",
+    "admin-restore-standalone", "move-logs", "three-one-three-wiped", "three-one-three-seeded", "new-hosts-run-standalone",
+    "clone-five-to-three", "clone-to-standalone", "three-to-one-voter", "drop-three-of-five", "five-to-three",
+    "roll-with-empty-directories", "grow-with-empty-directories", "replace-with-empty-directories", "observer-votes-next",
+    "restore-whole-directory", "restore-on-one", "reset-standalone", "delete-on-one", "cron-by-count", "wrong-log-dir", "all-logs-deleted",
+    "members-run-standalone", "clone-after-reconfig", "move-to-new-hosts", "promote-observers", "seed-from-the-leader",
+}
 test = scenarios([
-    *rows(PROCEDURES, "ox"),
+    *rows({name: one for name, one in PROCEDURES.items() if name not in VARIANTS}, "ox"),
+    *rows({name: one for name, one in PROCEDURES.items() if name in VARIANTS}, "ox", VARIANT),
     *rows({name: one for name, one in PROCEDURES.items() if name in ON_JAVA_IN_CI}, "java"),
     *rows({name: one for name, one in PROCEDURES.items() if name not in ON_JAVA_IN_CI}, "java", ONLY_JAVA),
 ])

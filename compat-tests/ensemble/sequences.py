@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Repeats sequences of the exhaustive check on real processes. After each step, the same members must serve the same writes."""
-# The short run is alone, and so after the step `seeds`, which has then built the simulator.
-# scenario: args="$OXKEEPER --count 3" needs=oxkeeper,rust,java,cc load=all
+# scenario: args="$OXKEEPER --count 3" needs=oxkeeper,rust,java,cc minutes=9 slow="compiles the optimized simulator"
 # scenario: name=sequences-long args=$OXKEEPER needs=oxkeeper,rust,java,cc minutes=15 slow="compiles the simulator, and runs 20 of its sequences on real processes"
 
 import argparse

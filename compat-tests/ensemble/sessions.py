@@ -9,6 +9,7 @@ import socket
 import struct
 import time
 
+import pytest
 from harness.client import OPEN_ACL, Client, ZkError, mode, text, word
 from harness.ensemble import IDLE_MS, Ensemble
 from harness.faults import freeze
@@ -310,6 +311,7 @@ def quiet_term(kinds):
 
 
 OX3, JAVA3 = {id: "ox" for id in (1, 2, 3)}, {id: "java" for id in (1, 2, 3)}
+LONE = pytest.mark.slow(reason="waits for thousands of writes, one at a time", minutes=0.5)
 test = scenarios([
     ("ox-local-upgrading", lambda kinds: local_sessions(kinds, True), OX3),
     ("ox-local-refusing", lambda kinds: local_sessions(kinds, False), OX3),
@@ -317,10 +319,10 @@ test = scenarios([
     ("ox-unsure-leader", unsure_leader, dict.fromkeys(range(1, 6), "ox")),
     ("mixed-unsure-leader", unsure_leader, {1: "java", 2: "java", 3: "java", 4: "java", 5: "ox"}, MORE_JAVA),
     ("java38-unsure-leader", unsure_leader, {1: "ox", 2: "java38", 3: "java38", 4: "java38", 5: "ox"}, OTHER_JAVA),
-    ("ox-lone-writer", lone_writer, OX3),
+    ("ox-lone-writer", lone_writer, OX3, LONE),
     ("mixed-lone-writer", lone_writer, {1: "ox", 2: "java", 3: "ox"}, MORE_JAVA),
     ("ox-quiet-term", quiet_term, OX3),
-    ("mixed-quiet-term", quiet_term, {1: "ox", 2: "java", 3: "java"}),
+    ("mixed-quiet-term", quiet_term, {1: "ox", 2: "java", 3: "java"}, MORE_JAVA),
     ("java-quiet-term", quiet_term, JAVA3, ONLY_JAVA),
     ("java-local-upgrading", lambda kinds: local_sessions(kinds, True), JAVA3, ONLY_JAVA),
     ("java-local-refusing", lambda kinds: local_sessions(kinds, False), JAVA3, ONLY_JAVA),
@@ -328,6 +330,6 @@ test = scenarios([
     *[(f"{who}-{name}", run, kinds, *marks) for name, run in (("late-handshake", late_handshake), ("long-farewell", long_farewell))
       for who, kinds, *marks in (("ox", OX3), ("ox-leads", {1: "java", 2: "java", 3: "ox"}), ("java", JAVA3, ONLY_JAVA))
       if (who, name) != ("java", "long-farewell")],  # whose servers all end
-    ("mixed-local-upgrading", lambda kinds: local_sessions(kinds, True), {1: "ox", 2: "ox", 3: "java"}),
+    ("mixed-local-upgrading", lambda kinds: local_sessions(kinds, True), {1: "ox", 2: "ox", 3: "java"}, MORE_JAVA),
     ("mixed-local-refusing", lambda kinds: local_sessions(kinds, False), {1: "java", 2: "java", 3: "ox"}, MORE_JAVA),
 ])

@@ -5,7 +5,7 @@ import socket
 from harness.client import Client
 from harness.ensemble import OX_LEADS, Ensemble, Kinds
 from harness.load import check_everything
-from harness.scenarios import scenarios
+from harness.scenarios import MORE_JAVA, scenarios
 from harness.server import wait_for
 
 # A session that expired during the test could give one voter a longer log.
@@ -36,7 +36,7 @@ def healthy_voters_lead(kinds: Kinds) -> str:
 
 test = scenarios(
     [
-        ("mixed-winner-stands-back", healthy_voters_lead, OX_LEADS),
+        ("mixed-winner-stands-back", healthy_voters_lead, OX_LEADS, MORE_JAVA),
         ("release-winner-stands-back", healthy_voters_lead, {1: "release", 2: "release", 3: "ox"}),
     ]
 )

@@ -256,7 +256,7 @@ def strangers(kinds):
 pytestmark = pytest.mark.needs("kdc")
 test = scenarios([
     ("ox-leads-kerberos", led(), OX_LEADS),
-    ("java-leads-kerberos", led(), JAVA_LEADS),
+    ("java-leads-kerberos", led(), JAVA_LEADS, MORE_JAVA),
     ("java38-leads-kerberos", led(), {1: "ox", 2: "ox", 3: "java38"}, OTHER_JAVA),
     ("mixed-canonical-names", led(canonical=True), {1: "ox", 2: "java", 3: "ox"}, MORE_JAVA),
     ("mixed-every-cipher", every_cipher, {1: "ox", 2: "java", 3: "ox"}, MORE_JAVA),

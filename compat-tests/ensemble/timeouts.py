@@ -4,7 +4,7 @@ import time
 
 from harness.client import Client
 from harness.ensemble import IDLE_MS, REPLY_SECONDS, Ensemble
-from harness.scenarios import OLDER_RELEASE, scenarios
+from harness.scenarios import MORE_JAVA, OLDER_RELEASE, scenarios
 
 FIRST_MS = 4000
 EPHEMERAL = 1
@@ -62,5 +62,5 @@ def row(name, kinds, successors, *marks):
 test = scenarios([
     row("mixed-longer-timeout", ["java", "release", "ox"], ["release", "java", "java"]),
     row("upgrade-longer-timeout", ["ox", "ox", RELEASE_1_3_0], [RELEASE_1_3_0] * 3, OLDER_RELEASE),
-    row("java-leads-longer-timeout", ["ox", "ox", "java"], ["java"] * 3),
+    row("java-leads-longer-timeout", ["ox", "ox", "java"], ["java"] * 3, MORE_JAVA),
 ])

@@ -5,11 +5,12 @@ from harness import wire
 from harness.client import Client
 from harness.ensemble import Ensemble
 from harness.faults import freeze, paused
+from harness.scenarios import MORE_JAVA
 from harness.server import wait_for
 
 # After a session's expiry, a Java leader would send a snapshot instead of TRUNC.
 TIMEOUT_MS = 300_000
-OTHERS = ["ox", pytest.param("java", marks=pytest.mark.java)]
+OTHERS = ["ox", pytest.param("java", marks=[pytest.mark.java, MORE_JAVA])]
 
 
 def propose_alone(ensemble: Ensemble) -> None:

@@ -48,6 +48,7 @@ def leak(client: Client, size: int) -> int:
     return count
 
 
+@pytest.mark.slow(reason="fills the budget and deletes most znodes one by one; CI tests the budget with other workloads", minutes=0.5)
 def test_znodes_that_remain_on_every_page_keep_neither_the_shortage_nor_the_pages(tmp_path: Path) -> None:
     # Two znodes of this size share their pages.
     size, budget_mb = 14_000, 48

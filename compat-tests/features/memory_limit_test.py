@@ -15,7 +15,7 @@ from harness import faults, leaks, wire
 from harness.client import Client
 from harness.ensemble import OX3, Ensemble
 from harness.programs import installed
-from harness.scenarios import MORE_JAVA
+from harness.scenarios import MORE_JAVA, VARIANT
 from harness.wire import Op
 
 pytestmark = pytest.mark.oxkeeper
@@ -44,7 +44,7 @@ def stays_inside_the_limit(seed: int) -> None:
 
 
 # With four reactors and with one. Their large values make them quick.
-@pytest.mark.parametrize("seed", [1126, 568])
+@pytest.mark.parametrize("seed", [1126, pytest.param(568, marks=VARIANT)])
 def test_one_server(seed: int) -> None:
     stays_inside_the_limit(seed)
 
@@ -114,7 +114,7 @@ def stays_inside_the_limit_beside(lag: str, seed: int) -> None:
     assert peak <= 1
 
 
-@pytest.mark.parametrize("lag", ["paused", "restart", pytest.param("paused-java", marks=[pytest.mark.java, MORE_JAVA])])
+@pytest.mark.parametrize("lag", ["paused", pytest.param("restart", marks=VARIANT), pytest.param("paused-java", marks=[pytest.mark.java, MORE_JAVA])])
 def test_a_member_that_lags(lag: str) -> None:
     stays_inside_the_limit_beside(lag, 0)
 

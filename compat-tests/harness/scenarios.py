@@ -12,6 +12,8 @@ Row = tuple[str, Callable[[Any], str | None], Any, *tuple[pytest.MarkDecorator, 
 ONLY_JAVA = pytest.mark.slow(reason="has only Java members: it shows that the scenario is right, and runs no Oxkeeper", minutes=0.3)
 MORE_JAVA = pytest.mark.slow(reason="its JVMs do not fit into the time of CI, which runs similar scenarios with Java", minutes=0.4)
 OTHER_JAVA = pytest.mark.slow(reason="repeats a scenario of CI with another release of Java", minutes=0.3)
+VARIANT = pytest.mark.slow(reason="is a variant of a scenario of CI", minutes=0.3)
+LAST_RELEASE = pytest.mark.slow(reason="compiles the last release", minutes=0.5)
 OLDER_RELEASE = pytest.mark.slow(reason="compiles a release before the last one", minutes=13)
 
 
@@ -21,6 +23,8 @@ def needs_of(kind: str) -> list[pytest.MarkDecorator]:
         return [pytest.mark.java]
     if kind.startswith("java3"):
         return [pytest.mark.java(f"zookeeper-3.{kind.removeprefix('java3')}")]
+    if kind == "release":
+        return [pytest.mark.needs(kind), LAST_RELEASE]
     if kind.startswith("release"):
         return [pytest.mark.needs(kind.replace("-", ":"))]
     return []

@@ -156,37 +156,45 @@ def expect_violation(model, bounds, invariant):
     return f"breaks {invariant}"
 
 
+COSTLY = pytest.mark.slow(reason="takes longer than the other models together; in CI, the simulator checks its rules on the code", minutes=1.5)
+VIOLATION = pytest.mark.slow(reason="shows that the model can fail, which changes only with the model", minutes=0.15)
+
+
 @pytest.mark.java("tlc")
 @pytest.mark.load(1)
 class TestModel:
-    @pytest.mark.parametrize("model", QUICK)
+    @pytest.mark.parametrize("model", [pytest.param(model, marks=[COSTLY] if model in ("Leases", "EarlyCommit") else []) for model in QUICK])
     def test_quick_bounds(self, model, record_property):
         results = [expect_safety(model, bounds) for bounds in QUICK[model]]
         record_property("summary", " + ".join(f"{result.states:,}" for result in results) + " states")
 
         assert set().union(*(result.reached for result in results)) == results[0].goals
 
-    @pytest.mark.slow(reason="searches up to a million states; CI checks the same models with smaller bounds", minutes=1)
+    @pytest.mark.slow(reason="searches up to a million states", minutes=1)
     @pytest.mark.parametrize("name", LARGE)
     def test_large_bounds(self, name, record_property):
         result = expect_safety(*LARGE[name], is_long=True)
         record_property("summary", f"{result.states:,} states")
 
+    @VIOLATION
     @pytest.mark.parametrize("name", REMOVED_ASSUMPTIONS)
     def test_removed_assumption(self, name, record_property):
         bounds = {"Faults": set()} | REMOVED_ASSUMPTIONS[name]
         record_property("summary", expect_violation("Leases", bounds, "DisconnectedBeforeExpiry"))
 
+    @VIOLATION
     @pytest.mark.parametrize("name", MUTANTS)
     def test_mutant(self, name, record_property):
         model, bounds, invariant = MUTANTS[name]
         faults = bounds.get("Faults", set()) | {name}
         record_property("summary", expect_violation(model, bounds | {"Faults": faults}, invariant))
 
+    @VIOLATION
     def test_standing_back_needs_its_substitute_to_vote_if_a_loss_cannot_be_seen(self, record_property):
         bounds = {"Count": 5, "Parts": {"restored", "silent"}, "Faults": set()}
         record_property("summary", expect_violation("StandingBack", bounds, "WriteIsKept"))
 
+    @VIOLATION
     def test_a_one_way_loss_needs_the_same_rule_as_a_cut(self, record_property):
         bounds = LATENCY | {"Faults": {"PingsMissing", "LateEventIgnored"}}
         record_property("summary", expect_violation("Leases", bounds, "DisconnectedBeforeExpiry"))

@@ -48,11 +48,10 @@ NAMES = [f"parity-{name}" for name, *_ in ROWS]
 WAITING = {"backlog-short", "backlog-long", "scrubbing", "removed-files"}
 
 
-def load(name: str, steps: Steps) -> pytest.MarkDecorator:
-    """Rows with different loads form different steps of scripts/test, which run side by side."""
-    if name in WAITING:
-        return pytest.mark.load(0.1)
-    return pytest.mark.load(0.4 if steps.__module__ == members.__name__ else 0.8)
+def marker(name: str, steps: Steps) -> pytest.MarkDecorator:
+    if name in WAITING or steps.__module__ == members.__name__:
+        return pytest.mark.slow(reason="waits for timeouts or for an ensemble, once on Java and once on Oxkeeper", minutes=0.5)
+    return pytest.mark.load(0.8)
 
 
 def outcome(steps: Steps, kind: str, home: Path) -> str:
@@ -62,7 +61,7 @@ def outcome(steps: Steps, kind: str, home: Path) -> str:
 
 @pytest.mark.java
 @pytest.mark.oxkeeper
-@pytest.mark.parametrize(("steps", "on_java", "on_oxkeeper"), [pytest.param(*row[1:], marks=load(*row[:2])) for row in ROWS], ids=NAMES)
+@pytest.mark.parametrize(("steps", "on_java", "on_oxkeeper"), [pytest.param(*row[1:], marks=marker(*row[:2])) for row in ROWS], ids=NAMES)
 def test(steps: Steps, on_java: str, on_oxkeeper: str, tmp_path: Path) -> None:
     assert (outcome(steps, "java", tmp_path), outcome(steps, "ox", tmp_path)) == (on_java, on_oxkeeper)
 

@@ -9,7 +9,10 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 
 import pytest
 
-pytestmark = pytest.mark.needs("rust", "git", "cargo_deny")
+pytestmark = [
+    pytest.mark.needs("rust", "git", "cargo_deny"),
+    pytest.mark.slow(reason="tests a script for developers, which the step `deny` runs in CI", minutes=0.1),
+]
 
 MANIFEST = '[package]\nname = "{}"\nversion = "1.0.0"\nedition = "2024"\nlicense = "MIT"\n'
 ADVISORY = """```toml

@@ -30,6 +30,7 @@ def assert_keeps_library(package, command):
     assert_follows(package, "true")
 
 
+@pytest.mark.slow(reason="runs Cargo after each of many Git commands, and tests only build.rs", minutes=1)
 def test_the_program_follows_the_checkout_and_the_library_is_not_compiled_for_that(package):
     # An unpacked crate must not report the repository around it.
     package.output("cd .. && git init -q && git commit -q --allow-empty -m unrelated")

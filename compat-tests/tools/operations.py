@@ -25,7 +25,7 @@ from harness import programs
 from harness.client import Client, ZkError
 from harness.ensemble import Ensemble
 from harness.faults import paused
-from harness.scenarios import needs_of
+from harness.scenarios import MORE_JAVA
 from lib.free_ports import free_ports
 
 AUTH = "digest:super:secret"
@@ -366,6 +366,7 @@ def nothing_is_lost(ensemble: Operated) -> None:
 Step = Callable[[Operated], None]
 COMMON = [roll, move_leader, log_level, load_balancer, hidden_members, dead_member, grow, shrink, nothing_is_lost, change_with_sasl]
 STEPS = {"ox": [refusals, *COMMON], "java": [hung_java_leader, change_under_java_leader, migrate, *COMMON]}
+MARKS = {"ox": [], "java": [pytest.mark.java, MORE_JAVA]}
 
 
 @pytest.fixture(scope="module")
@@ -383,7 +384,7 @@ def started() -> Iterator[Callable[[str], Operated]]:
 
 
 @pytest.mark.oxkeeper
-@pytest.mark.parametrize(("kind", "step"), [pytest.param(kind, step, marks=needs_of(kind)) for kind, steps in STEPS.items() for step in steps])
+@pytest.mark.parametrize(("kind", "step"), [pytest.param(kind, step, marks=MARKS[kind]) for kind, steps in STEPS.items() for step in steps])
 def test(started: Callable[[str], Operated], kind: str, step: Step) -> None:
     """Each step builds on the earlier ones, so those that were not selected run first."""
     ensemble = started(kind)

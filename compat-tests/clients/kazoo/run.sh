@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # kazoo's own test suite, as published, on a cluster of one server: `java ... QuorumPeerMain zoo.cfg`, which the suite calls,
-# is the server under test (lib/shim/java). Arguments: modules (default: all). Tests that are left out: deselected.txt. Tests that
+# is the server under test (lib/shim/java). Arguments: modules (default: all but those of kazoo-handlers). Tests that are left out: deselected.txt. Tests that
 # race with themselves: thread_order.py.
 # scenario: needs=java,kazoo load=0.2
+# scenario: name=kazoo-handlers args="test_eventlet_handler test_gevent_handler" needs=java,kazoo minutes=3 slow="repeats the tests of the client with eventlet and gevent"
 . "$(dirname "$0")/../../lib/common.sh"
 begin kazoo 1500
 VENV="$CACHE/kazoo-venv"
@@ -12,7 +13,7 @@ export KAZOO_REPORT="$WORK/report.jsonl" KAZOO_DESELECT="$COMPAT/clients/kazoo/d
 export ZOOKEEPER_VERSION="$ZK_VERSION" ZOOKEEPER_CLASSPATH=unused ZOOKEEPER_CLUSTER_SIZE=1
 unset KRB5_TEST_ENV ZOOKEEPER_JAAS_AUTH
 TESTS="$("$VENV/bin/python" -c 'import os, kazoo.tests as t; print(os.path.dirname(t.__file__))')"
-[ $# -gt 0 ] || set -- $(cd "$TESTS" && ls test_*.py | sed 's/\.py$//')
+[ $# -gt 0 ] || set -- $(cd "$TESTS" && ls test_*.py | grep -v -e eventlet_handler -e gevent_handler | sed 's/\.py$//')
 cd "$WORK" || exit 1
 for module in "$@"; do
     : >"$KAZOO_REPORT"

@@ -98,6 +98,7 @@ class Certificates(Scenario):
         self.assertIn("nothing has changed", await self.run_tool(*reload))
 
     @pytest.mark.java
+    @pytest.mark.slow(reason="repeats the refused reloads of CI with Java members", minutes=0.5)
     async def test_java_members_are_asked_too(self) -> None:
         await self.start_with_tls([under_test(), java(), java()])
         await self.refuse_mistakes()
@@ -151,6 +152,7 @@ class Certificates(Scenario):
         await self.run_tool("cli", "-q", "setAcl", "/", "sasl:admin:cdrwa,sasl:app:cr")
 
     @pytest.mark.java("curator")
+    @pytest.mark.slow(reason="keeps many Curator sessions busy through the changes, which CI tests one by one", minutes=1)
     async def test_a_secured_ensemble_gets_a_new_limit_password_and_ca_under_curator(self) -> None:
         old, new = self.certify("old"), self.certify("new")
         replace(self.directory / "ca.pem", old)

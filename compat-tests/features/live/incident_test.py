@@ -20,13 +20,18 @@ AUTH, AUTH_XID = 100, -4
 SECURED = {"enforce.auth.enabled": "true", "enforce.auth.schemes": "digest", "4lw.commands.whitelist": "srvr",
            "DigestAuthenticationProvider.superDigest": "super:lK75jTNcA+U9vtVEw5vB51mj/w4="}
 
+OTHER_HOSTS = pytest.mark.slow(reason="repeats the commands of a test of CI beside other members or networks", minutes=0.5)
+
 pytestmark = pytest.mark.oxkeeper
 
 
 @pytest.mark.root
 @pytest.mark.java
 @pytest.mark.needs("ip")
-@pytest.mark.parametrize("name", ["frozen_member", "cut_off_member", "java_member", "stranger", "trial_observer", "own_host", "nat"])
+@pytest.mark.parametrize("name", [
+    "cut_off_member", "stranger", "own_host",
+    *(pytest.param(name, marks=OTHER_HOSTS) for name in ("frozen_member", "java_member", "trial_observer", "nat")),
+])
 def test_on_separate_hosts(name: str) -> None:
     if obstacle := network.obstacle():
         pytest.skip(obstacle)

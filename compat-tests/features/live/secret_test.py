@@ -117,6 +117,7 @@ class Secrets(Scenario):
 
     @pytest.mark.java("curator")
     @pytest.mark.needs("c_client")
+    @pytest.mark.slow(reason="waits for real client libraries after each reload", minutes=1)
     async def test_libraries_keep_their_sessions_through_reloads(self) -> None:
         await self.start()
         sessions = await self.start_libraries()

@@ -24,7 +24,7 @@ from harness.wire import Address
 from lib.free_ports import free_ports
 
 EPHEMERAL = 1
-VARIANT = pytest.mark.slow(reason="repeats the browser test of CI on another kind of ensemble", minutes=1.5)
+VARIANT = pytest.mark.slow(reason="repeats the browser test on another kind of ensemble", minutes=1.5)
 
 pytestmark = [pytest.mark.oxkeeper, pytest.mark.needs("chromium"), pytest.mark.load(1)]
 
@@ -139,6 +139,7 @@ def follow_all(browser: Browser, members: Members, scheme: str = "http") -> None
     assert not browser.errors()
 
 
+@pytest.mark.slow(reason="starts a browser again; CI drives the page on one server", minutes=1)
 def test_on_one_host() -> None:
     with Members(OX3) as members, Browser() as browser:
         members.start_led_by_3()

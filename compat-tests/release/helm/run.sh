@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# run.sh [quick | replay [plain|tls]... | operations [SCENARIO]...]: the Helm chart's lint, its manifests and their schemas, and its
+# run.sh [manifests | quick | replay [plain|tls]... | operations [SCENARIO]...]: the Helm chart's lint, its manifests and their schemas, and its
 # scripts with real processes on a model of a cluster. The model needs root. RELEASE_PROGRAM is the program for the
 # pods of chart 1.4.0; by default they run the one under test.
-# scenario: name=helm-quick args=quick needs=oxkeeper,nftables,openssl
+# scenario: name=helm-manifests args=manifests needs=oxkeeper
+# scenario: name=helm-quick args=quick needs=oxkeeper,nftables,openssl minutes=3 slow="runs a backup and a restore on a model of a cluster"
 # scenario: needs=oxkeeper,nftables,openssl minutes=15 slow="replays rolls, resizes and restores with real servers"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"
@@ -64,6 +65,7 @@ PEERS="$(free_ports 4)"
 check stop-beside-serving-voters hook_says yes ""
 check no-stop-beside-looking-voters hook_says no "server.1=127.0.0.1:$PEERS:$((PEERS + 1))
 server.2=127.0.0.1:$((PEERS + 2)):$((PEERS + 3))"
+[ "${1:-}" != manifests ] || exit 0
 
 if [ "$(id -u)" != 0 ] || ! unshare --mount --net --pid --fork true; then
     skip helm/replay "needs root and namespaces"

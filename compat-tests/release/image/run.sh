@@ -3,7 +3,7 @@
 # manifests are what Kubernetes' schemas say. `run.sh build` makes the image with buildah, runs it
 # with a read-only root and as its own user, and a client talks to it (needs root, buildah and debootstrap).
 # `run.sh compile` does the same with a program that the Dockerfile compiles.
-# scenario: args=build needs=oxkeeper,openssl,image_base load=1
+# scenario: args=build needs=oxkeeper,openssl,image_base minutes=4 slow="bootstraps a Debian system, and builds the image on it"
 # scenario: name=docker args=compile needs=oxkeeper,root,openssl,image_base minutes=35 slow="compiles the optimized program in the image"
 . "$(dirname "$0")/../../lib/common.sh"
 HERE="$COMPAT/release/image"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # `cargo install --git` finds one package, and `cargo package` has every file that the compiler has read.
 # `crate.sh build` also compiles both, and runs the programs. The installation uses the last commit.
-# scenario: name=crate-contents needs=oxkeeper,rust,git
+# scenario: name=crate-contents needs=oxkeeper,rust,git minutes=1 slow="clones the repository, and downloads the crates of all platforms"
 # scenario: args=build needs=oxkeeper,rust,git minutes=20 slow="compiles the package and its dependencies twice"
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../../lib/common.sh"

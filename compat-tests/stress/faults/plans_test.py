@@ -13,8 +13,7 @@ PLANS_PER_TEST = 8
 
 
 def real_ensemble(test):
-    # It runs alone, and so after the step `seeds`, which has then built the simulator.
-    for mark in (pytest.mark.root, pytest.mark.needs("rust", "go", "openssl", "nftables", "cc"), pytest.mark.load("all")):
+    for mark in (pytest.mark.root, pytest.mark.needs("rust", "go", "openssl", "nftables", "cc")):
         test = mark(test)
     return test
 
@@ -36,6 +35,7 @@ def test_half_of_any_run_has_java_members():
 
 @real_ensemble
 @pytest.mark.java
+@pytest.mark.slow(reason="compiles the optimized simulator, whose model judges the plan", minutes=9)
 def test_a_member_that_misses_commits_of_a_java_leader():
     campaign("--seed", 0, "--plans", 1, "--round", 12, "--faults", "missed_commits")
 

@@ -177,7 +177,7 @@ OLDER = [f"release-{commit}" for commit in programs.releases()[1:-1]]
 # Each scenario, the program that must be installed before its sandbox cuts off the network, and its markers.
 CHECKS = {
     "kafka": (kafka, "kafka", [pytest.mark.java("kafka"), slow(10)]),
-    "upgrade-from-release": (partial(rolling_upgrade, "release"), "release", [*needs_of("release"), pytest.mark.load(1)]),
+    "upgrade-from-release": (partial(rolling_upgrade, "release"), "release", needs_of("release")),
     **{f"upgrade-from-{kind}": (partial(rolling_upgrade, kind), kind, [*needs_of(kind), OLDER_RELEASE]) for kind in OLDER},
     **{f"curator-{name}": (partial(curator, one), "curator", [pytest.mark.java("curator"), slow(1.5)]) for name, one in FAILURES.items()},
     "saturation": (saturation, "ox", [pytest.mark.needs("rust"), slow(22)]),
