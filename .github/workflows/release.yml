@@ -1,4 +1,4 @@
-# Builds the artifacts for a tag such as v1.0.0, and attaches them to the run. It publishes nothing.
+# For a tag such as v1.0.0, runs the release check, builds the artifacts, and attaches them to the run. It publishes nothing.
 name: Release
 
 on:
@@ -9,6 +9,27 @@ permissions:
   contents: read
 
 jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container:
+      # Root in a privileged container can make namespaces and mounts.
+      image: rust:1.100-bookworm
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The last release is built from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: scripts/test --release --keep-going
+      - if: failure() || cancelled()
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs-release-${{ github.run_attempt }}
+          path: target/test-logs
+
   linux:
     strategy:
       matrix:

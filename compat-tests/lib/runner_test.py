@@ -11,8 +11,9 @@ from unittest import mock
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parents[1] / "scripts/testing"))
+import seeds
 from catalog import PART_MINUTES, Scenario, minutes, slow_parts
-from choice import choose, parse_arguments
+from choice import choose, needs_of_rest, parse_arguments
 from job import Job, count_tests, is_alive, skips
 from plan import ALONE, Step, next_step, with_preparation
 
@@ -27,9 +28,11 @@ SCENARIOS = [
     Scenario("stress/kill/run.sh::shell-hard", needs=("examples",), slow_reason="many rounds", minutes=20),
 ]
 
+RELEASE = {"crashes": {"stress/kill": "^kill"}, "java": {"ensemble/basic": "", "stress/kill": "shell"}}
+
 
 def steps(*arguments, has_server=False):
-    with mock.patch("sys.argv", ["test", *arguments]):
+    with mock.patch("sys.argv", ["test", *arguments]), mock.patch("release.PARTS", RELEASE):
         return choose(parse_arguments(), lambda: SCENARIOS, has_server)
 
 
@@ -74,6 +77,31 @@ class Runner(unittest.TestCase):
         self.assertLessEqual({scenario.name for scenario in SCENARIOS}, set(chosen("--full")))
         self.assertTrue(all(minutes(part) <= PART_MINUTES for part in slow_parts(SCENARIOS)))
 
+    def test_the_release_check_runs_slow_tests_part_by_part(self):
+        self.assertEqual([step.name for step in steps("--release")], ["crashes/stress/kill", "java/ensemble/basic", "java/stress/kill"])
+        self.assertEqual(chosen("--release"), ["kill-long", "java-only", "shell-hard"])
+        self.assertEqual(chosen("--release", "--part", "java", "--part", "crashes"), chosen("--release"))
+        self.assertEqual(chosen("--release", "--part", "java"), ["java-only", "shell-hard"])
+        self.assertEqual(chosen("--release", "--part", "java", "stress/kill"), ["shell-hard"])
+
+    def test_the_release_check_names_an_entry_that_has_lost_its_test(self):
+        with mock.patch.dict(RELEASE, gone={"ensemble/basic": "ox-members"}), self.assertRaisesRegex(SystemExit, "ox-members"):
+            chosen("--release")
+
+    def test_fresh_seeds_differ_and_leave_a_chosen_one(self):
+        def draw():
+            with mock.patch.dict(os.environ, {"CALM_FROM": "7"}, clear=True):
+                return seeds.draw().split(), os.environ["FAULTS_FROM"]
+
+        (printed, seed), (_, other_seed) = draw(), draw()
+        self.assertLessEqual({"CALM_FROM=7", f"FAULTS_FROM={seed}"}, set(printed))
+        self.assertNotEqual(seed, other_seed)
+
+    def test_the_first_run_of_ci_installs_for_the_second(self):
+        [install] = [step for step in with_preparation(steps(), needs_of_rest(SCENARIOS)) if step.name == "install"]
+        self.assertLessEqual({"java", "linters"}, set(install.needs))
+        self.assertNotIn("examples", install.needs)
+
     def test_names_narrow_the_choice(self):
         self.assertCountEqual(chosen("fmt", "--verbose", "shell"), ["fmt", "shell"])
         self.assertCountEqual(chosen("java"), ["java-leads", "java-only"])
@@ -84,7 +112,7 @@ class Runner(unittest.TestCase):
             self.assertEqual(chosen(name), ["test_going_back"])
 
     def test_a_choice_of_nothing_is_an_error(self):
-        for arguments in ["she"], ["--rest", "kill"], ["--slow", "--part", "3"], ["--slow", "--part", "0"]:
+        for arguments in ["she"], ["--rest", "kill"], ["--slow", "--part", "3"], ["--slow", "--part", "0"], ["--release", "--part", "1"], ["--release", "fmt"]:
             with self.assertRaises(SystemExit) as raised:
                 chosen(*arguments)
             self.assertIsInstance(raised.exception.code, str)

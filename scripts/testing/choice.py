@@ -5,7 +5,9 @@ import json
 import sys
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 
+import release
 from catalog import Scenario, called, minutes, slow_parts
 from plan import RUST_TESTS, SOURCE_CHECKS, Step, scenario_steps
 
@@ -16,8 +18,8 @@ The logs of the steps are in target/test-logs.
 ENVIRONMENT = """environment:
   SERVER_CMD              tests `$SERVER_CMD zoo.cfg` instead of a new build; compat-tests/lib/java-server is Apache's server
   CI=true                 is the same as --install
-  OXKEEPER_TEST_PROFILE   Cargo profile of the server under test (default dev; quick with --slow and --full)
-  OXKEEPER_TEST_FEATURES  its Cargo features (default none; vendored-openssl with --slow and --full)
+  OXKEEPER_TEST_PROFILE   Cargo profile of the server under test (default dev; quick with --slow, --release and --full)
+  OXKEEPER_TEST_FEATURES  its Cargo features (default none; vendored-openssl with --slow, --release and --full)
   OXKEEPER_CACHE          where jars and packages are kept (default target/compat-cache)
   STEP_SECONDS            a step that runs longer fails (default 3600; a slow step also gets three times its estimate)
   TEST_CORES              the cores that the steps share (default all); 0 runs the steps with servers one at a time
@@ -34,35 +36,54 @@ def parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
     group = parser.add_mutually_exclusive_group()
     group.add_argument("--rest", action="store_true", help="run what CI runs after the default tests: all others that are not slow")
     group.add_argument("--slow", action="store_true", help="run the slow tests, on an optimized server; takes hours")
+    group.add_argument("--release", action="store_true", help="run the release check: the slow tests that guard the guarantees, on fresh seeds")
     group.add_argument("--full", action="store_true", help="run all tests, on an optimized server")
     group.add_argument("--list", action="store_true", help="print the steps, and the files with scenarios; with --verbose, the scenarios too")
     group.add_argument("--list-slow", action="store_true", help="print the slow tests, each with its reason, its time and its part")
     group.add_argument("--parts", action="store_true", help="print the numbers of the parts of the slow tests, as JSON")
 
-    parser.add_argument("--part", type=int, metavar="N", help="with --slow: run only this part, which takes under an hour")
-    parser.add_argument("--fresh-seeds", action="store_true", help="draw and print new first seeds for the slow tests")
+    parser.add_argument("--part", action="append", default=[],
+                        help=f"run only this part; can be repeated. With --slow it is a number, and with --release one of: {', '.join(release.PARTS)}")
+    parser.add_argument("--fresh-seeds", action="store_true", help="draw and print the first seeds of the slow tests, unless they are set")
+    parser.add_argument("--prepare-rest", action="store_true", help="during the build, also get what a later --rest needs")
     parser.add_argument("--install", action="store_true", help="install missing system packages, as root or with sudo")
     parser.add_argument("--keep-going", action="store_true", help="continue after a failure")
     parser.add_argument("--verbose", action="store_true", help="print the log of each step when it ends")
 
     options = parser.parse_intermixed_args(arguments)
-    if options.part is not None and not options.slow:
-        parser.error("--part needs --slow")
+    if options.part and not (options.slow or options.release):
+        parser.error("--part needs --slow or --release")
     return options
+
+
+def rest(scenarios: list[Scenario]) -> list[Scenario]:
+    return [scenario for scenario in scenarios if not (scenario.is_smoke or scenario.slow_reason)]
+
+
+def needs_of_rest(scenarios: list[Scenario]) -> set[str]:
+    return {need for step in SOURCE_CHECKS + scenario_steps(rest(scenarios), has_server=False) for need in step.needs}
+
+
+def only(wanted: list[str], parts: dict[str, list[Scenario]]) -> dict[str, list[Scenario]]:
+    """Returns the wanted parts, or all of them if none is named."""
+    for name in wanted:
+        if name not in parts:
+            sys.exit(f"there is no part {name}; the parts are {', '.join(parts)}")
+    return {name: part for name, part in parts.items() if name in wanted or not wanted}
 
 
 def candidates(options: argparse.Namespace, scenarios: list[Scenario]) -> tuple[list[Step], list[Scenario]]:
     """Returns what the options choose, before names narrow it."""
     if options.rest:
-        return SOURCE_CHECKS, [scenario for scenario in scenarios if not (scenario.is_smoke or scenario.slow_reason)]
+        # So CI fails if the release check names a test that no longer exists.
+        if scenarios:
+            release.parts(scenarios)
+        return SOURCE_CHECKS, rest(scenarios)
 
-    if options.slow and options.part is not None:
-        parts = slow_parts(scenarios)
-        if not 1 <= options.part <= len(parts):
-            sys.exit(f"there is no part {options.part}: the slow tests have parts 1 to {len(parts)}")
-        return [], parts[options.part - 1]
-    if options.slow:
-        return [], [scenario for scenario in scenarios if scenario.slow_reason]
+    if options.slow or options.release:
+        parts = release.parts(scenarios) if options.release else {str(n): part for n, part in enumerate(slow_parts(scenarios), 1)}
+        chosen = {scenario for part in only(options.part, parts).values() for scenario in part}
+        return [], [scenario for scenario in scenarios if scenario in chosen]
 
     if options.full or options.names:
         return FIXED_STEPS, scenarios
@@ -73,25 +94,40 @@ def choose(options: argparse.Namespace, collect: Callable[[], list[Scenario]], h
     names = set(options.names)
     # The checks of the source code must also work while a scenario cannot be imported.
     has_only_steps = bool(names) and names <= {step.name for step in FIXED_STEPS}
-    steps, scenarios = candidates(options, [] if has_only_steps else collect())
-    if not names:
-        return steps + scenario_steps(scenarios, has_server)
+    known = [] if has_only_steps and not options.release else collect()
+    steps, scenarios = candidates(options, known)
+    if names:
+        steps = [step for step in steps if step.name in names]
+        scenarios = named(names - {step.name for step in steps}, scenarios)
 
+    if options.release:
+        return release_steps(set(scenarios), known, has_server)
+    return steps + scenario_steps(scenarios, has_server)
+
+
+def named(names: set[str], scenarios: list[Scenario]) -> list[Scenario]:
     wanted: set[Scenario] = set()
-    for name in names - {step.name for step in steps}:
+    for name in names:
         if not (found := called(name, scenarios)):
             sys.exit(f"none of the chosen tests is called {name}; scripts/test --list prints the files, and --list --verbose their scenarios")
         wanted.update(found)
+    return [scenario for scenario in scenarios if scenario in wanted]
 
-    named = [scenario for scenario in scenarios if scenario in wanted]
-    return [step for step in steps if step.name in names] + scenario_steps(named, has_server)
+
+def release_steps(chosen: set[Scenario], known: list[Scenario], has_server: bool) -> list[Step]:
+    """Orders the steps by part, and names each after its part, so that the output shows where an interrupted run must go on."""
+    return [
+        replace(step, name=f"{name}/{step.name}")
+        for name, part in release.parts(known).items()
+        for step in scenario_steps([scenario for scenario in part if scenario in chosen], has_server)
+    ]
 
 
 def print_list(options: argparse.Namespace, scenarios: list[Scenario]) -> None:
     if options.parts:
         print(json.dumps(list(range(1, len(slow_parts(scenarios)) + 1))))
     elif options.list_slow:
-        print_slow(slow_parts(scenarios))
+        print_slow(scenarios)
     else:
         print_files(scenarios, options.verbose)
 
@@ -107,8 +143,9 @@ def print_files(scenarios: list[Scenario], with_names: bool) -> None:
             print(*(f"    {scenario.name}" for scenario in scenarios if scenario.file == file), sep="\n")
 
 
-def print_slow(parts: list[list[Scenario]]) -> None:
-    for number, part in enumerate(parts, 1):
+def print_slow(scenarios: list[Scenario]) -> None:
+    in_release = {scenario: f" [release check: {name}]" for name, part in release.parts(scenarios).items() for scenario in part}
+    for number, part in enumerate(slow_parts(scenarios), 1):
         print(f"part {number}, about {minutes(part):.0f} minutes")
         for scenario in part:
-            print(f"  {scenario.file} {scenario.name} ({scenario.minutes:g} min): {scenario.slow_reason}")
+            print(f"  {scenario.file} {scenario.name} ({scenario.minutes:g} min): {scenario.slow_reason}{in_release.get(scenario, '')}")

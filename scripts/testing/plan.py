@@ -1,6 +1,7 @@
 """The steps of scripts/test, and which of them may run at the same time. steps.sh has their commands."""
 
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from catalog import Scenario
@@ -78,8 +79,8 @@ def scenario_steps(scenarios: list[Scenario], has_server: bool) -> list[Step]:
     return sorted(steps, key=lambda step: (step.load, -len(step.scenarios)))
 
 
-def with_preparation(chosen: list[Step]) -> list[Step]:
-    """Returns the chosen steps and those that they need, in the order in which they start."""
+def with_preparation(chosen: list[Step], later_needs: Iterable[str] = ()) -> list[Step]:
+    """Returns the chosen steps and those that they need, in the order in which they start. `later_needs` are installed for another run."""
     wanted = {name for step in chosen for name in step.after}
     for step in reversed(PREPARATION):
         if step.name in wanted:
@@ -90,7 +91,7 @@ def with_preparation(chosen: list[Step]) -> list[Step]:
         if step.name == "install":
             # Both steps may call apt.
             after = ("toolchain",) if "toolchain" in wanted else ()
-            step = replace(step, after=after, needs=tuple(sorted({need for one in chosen for need in one.needs})))
+            step = replace(step, after=after, needs=tuple(sorted({need for one in chosen for need in one.needs}.union(later_needs))))
         if step.name in wanted:
             preparation.append(step)
     return preparation + chosen

@@ -1,6 +1,7 @@
 """Runs the chosen steps side by side, and reports their results. choice.py has the command line."""
 
 import argparse
+import functools
 import os
 import re
 import signal
@@ -10,7 +11,7 @@ import time
 
 import seeds
 from catalog import collect, minutes
-from choice import choose, parse_arguments, print_list
+from choice import choose, needs_of_rest, parse_arguments, print_list
 from job import LOGS, Counts, Job, skips, total
 from plan import PREPARATION, RUST_TESTS, Step, next_step, with_preparation
 
@@ -80,11 +81,11 @@ def print_summary(steps: list[Step], results: dict[Job, Counts], started: float)
     for job in results:
         for line in skips(job.output()):
             print(line)
-    print(f"\n{'step':<32}{'start s':>9}{'elapsed s':>11}{'CPU s':>8}{'tests':>8}")
+    print(f"\n{'step':<40}{'start s':>9}{'elapsed s':>11}{'CPU s':>8}{'tests':>8}")
     for job in sorted(results, key=lambda job: -job.cpu_seconds):
-        print(f"{job.step.name:<32}{job.started - started:>9.0f}{job.seconds:>11.0f}{job.cpu_seconds:>8.0f}{sum(results[job]):>8}"
+        print(f"{job.step.name:<40}{job.started - started:>9.0f}{job.seconds:>11.0f}{job.cpu_seconds:>8.0f}{sum(results[job]):>8}"
               + ("  FAILED" if results[job].failed else ""))
-    print(f"{'total':<41}{time.monotonic() - started:>11.0f}{sum(job.cpu_seconds for job in results):>8.0f}\n")
+    print(f"{'total':<49}{time.monotonic() - started:>11.0f}{sum(job.cpu_seconds for job in results):>8.0f}\n")
     ended = {job.step for job in results}
     if unfinished := [step.name for step in steps if step not in ended]:
         print("not finished because of the failure:", *unfinished)
@@ -106,7 +107,9 @@ def main() -> int:
         return 0
 
     started = time.monotonic()
-    steps = with_preparation(choose(options, collect, has_server=bool(os.environ.get("SERVER_CMD"))))
+    scenarios = functools.cache(collect)
+    chosen = choose(options, scenarios, has_server=bool(os.environ.get("SERVER_CMD")))
+    steps = with_preparation(chosen, needs_of_rest(scenarios()) if options.prepare_rest else ())
 
     if options.fresh_seeds or options.release:
         print("to repeat this run, set", seeds.draw(), flush=True)
