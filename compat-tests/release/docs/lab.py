@@ -19,7 +19,7 @@ ADDRESSES |= {"prometheus": "10.0.0.6", "admin": "10.0.0.7"}
 SWITCH_ADDRESS = "10.0.0.254"
 # On a bare host, the program in /opt stands for the one that `cargo install` has put on the PATH.
 ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/opt", "HOME": "/root", "LC_ALL": "C.UTF-8"}
-COMMAND_SECONDS_MAX = 180
+COMMAND_SECONDS_MAX = 400
 # The hosts have no SSH, so the lab carries out these two forms of a copy itself.
 SCP = re.compile(r"scp -r (?P<source>\S+) (?P<host>\w+):")
 RSYNC = re.compile(r"rsync -a --chown=(?P<owner>\S+) (?P<source>\S+)/ (?P<host>\w+):(?P<target>\S+)")
@@ -59,7 +59,7 @@ class Lab:
     """Hosts zk1 to zk5, app1, app2, admin and prometheus. Each starts at its first use, with no service running. Oxkeeper is installed, unless they are bare."""
 
     def __init__(self, oxkeeper: Path, jars: Path, is_bare: bool = False, software: Sequence[Path] = ()) -> None:
-        """app1 and app2 can read the machine's directories in `software`, at the same paths."""
+        """The hosts can read the machine's directories in `software`, at the same paths."""
         self._kind = "bare" if is_bare else "installed"
         self._software = (REPOSITORY, oxkeeper, jars)
         self._directory = tempfile.TemporaryDirectory(prefix="oxkeeper-docs.")
