@@ -65,6 +65,24 @@ pytest_program() {
     venv="$(from_pypi pytest-3 pytest==9.2.0 pytest-timeout==2.4.0 pytest-xdist==3.9.0 kazoo==2.11.0)" && echo "$venv/bin/pytest"
 }
 
+# ansible_programs: the virtual environment with ansible-core, and with kazoo for the clients of its tests.
+ansible_programs() {
+    local venv
+    venv="$(from_pypi ansible-2.22.1 ansible-core==2.22.1 kazoo==2.11.0 pure-sasl==0.6.2)" || return 1
+    # The test hosts cannot write there, and would compile the modules at every start.
+    [ -e "$venv/.compiled" ] || { "$venv/bin/python" -m compileall -qq -x ansible_test "$venv/lib"; touch "$venv/.compiled"; }
+    echo "$venv"
+}
+
+# ansible_lint: the directory with ansible-lint.
+ansible_lint() {
+    local venv
+    venv="$(from_pypi ansible-lint-27.1.0 ansible-lint==27.1.0 ansible-core==2.22.1)" && echo "$venv/bin"
+}
+
+# openssh_programs: the directory with bin/ssh and bin/sshd. Debian's package would start a server on this machine.
+openssh_programs() { from_conda openssh openssh; }
+
 # kubernetes_validate: the virtual environment with kubernetes-validate, which has the schemas of Kubernetes.
 kubernetes_validate() { from_pypi kubernetes-validate-1.37.0 kubernetes-validate==1.37.0; }
 

@@ -124,6 +124,8 @@ need_rclone() { has curl rclone || packages curl rclone; }
 need_file_systems() { has mkfs.ext4 mkfs.xfs xfs_io || packages e2fsprogs xfsprogs; }
 need_btrfs() { has mkfs.btrfs || packages btrfs-progs; }
 need_linters() { need_git && linters >/dev/null; }
+need_ansible() { ansible_programs >/dev/null && openssh_programs >/dev/null; }
+need_ansible_lint() { ansible_lint >/dev/null; }
 need_cargo_deny() { cargo_deny >/dev/null; }
 
 # ---- clients and other servers -----------------------------------------------------------------

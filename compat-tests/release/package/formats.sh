@@ -24,7 +24,7 @@ fi
 check() {
     local file program scripts problem
     for file in grafana-dashboard.json prometheus-alerts.yml zoo_sample.cfg oxkeeper.service oxkeeper.1.gz oxkeeper-undelete.1.gz \
-        _oxkeeper oxkeeper.fish install.md THIRD-PARTY-NOTICES; do
+        _oxkeeper oxkeeper.fish deploy.yml inspect.sh install.md THIRD-PARTY-NOTICES; do
         [ -n "$(find "$3" -name $file -size +0)" ] || fail "formats/$1" "$file is missing"
     done
     program="$(find "$3" -path '*/bin/oxkeeper')" scripts="$(dirname "$(find "$3" -name zkServer.sh)")"

@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# ansible.sh NAME...: follows the pages for the playbooks, the adoption, an outside CA and people's logins. See ansible_check.py.
+# scenario: name=ansible-deploy args=deploy needs=oxkeeper,root,java,ip,openssl,ansible load=1
+# scenario: name=ansible-guards args=guards needs=oxkeeper,root,java,ip,openssl,ansible load=1 minutes=5 slow="runs twenty playbooks"
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../../lib/common.sh"
+# shellcheck source=/dev/null
+. "$ROOT/scripts/tools.sh"
+{ choose_server && resolve zookeeper && ANSIBLE_VENV="$(ansible_programs)" && OPENSSH="$(openssh_programs)"; } || exit 1
+[[ " $* " != *" kafka "* ]] || { resolve kafka && resolve curator; } || exit 1
+export ANSIBLE_VENV OPENSSH
+exec python3 -B "$COMPAT/release/docs/ansible_check.py" "$(command -v "${SERVER_CMD% server}")" "$CACHE/zookeeper/lib" "$@"
