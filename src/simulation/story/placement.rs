@@ -27,7 +27,11 @@ fn with_observer() -> Plan {
 impl Story {
     /// Reloads the list on these members. A member that restarts gets the list of the last call.
     fn prefer(&mut self, list: &str, servers: &[Server]) {
-        let keys = format!("failover.preferredLeaders={list}\nfailover.preferredLeaderDelayMs={DELAY_MS}");
+        self.prefer_after(DELAY_MS, list, servers);
+    }
+
+    fn prefer_after(&mut self, delay_ms: i64, list: &str, servers: &[Server]) {
+        let keys = format!("failover.preferredLeaders={list}\nfailover.preferredLeaderDelayMs={delay_ms}");
         let text = format!("dataDir=/data\nclientPort=2181\n{keys}");
         let config = Config::parse(text.as_bytes(), "zoo.cfg".as_ref(), &Default::default()).unwrap();
         self.world.plan.settings.preference = Settings::new(&config, 1, Provider::default()).preference;
@@ -129,7 +133,7 @@ fn calm_5_a_hand_over_does_not_restart_the_timeout_of_a_dead_client() {
 fn calm_5_a_hand_over_waits_for_the_return_of_a_deposed_leader() {
     let timeout_ms = 5 * DELAY_MS;
     let mut story = Story::begin_under_server_1(Plan { session_timeout_ms: timeout_ms as i32, ..three_voters() });
-    story.prefer("1,2", &THREE);
+    story.prefer_after(1_000, "1,2", &THREE);
     let client = story.connect(Server(1));
     story.call(client, create_ephemeral("/lock", "of a client that dies with its member"));
     story.stop(Server(1));
@@ -138,7 +142,7 @@ fn calm_5_a_hand_over_waits_for_the_return_of_a_deposed_leader() {
     story.wait_until("all members serve", |story| story.world.serves());
     story.wait(DELAY_MS);
 
-    story.pause(Server(0), 2 * DELAY_MS);
+    story.pause(Server(0), DELAY_MS);
     story.expect_leader(Server(2), DELAY_MS);
     story.wait_until("it has handed over", |story| story.leader() != Server(2) && story.world.serves());
     story.wait_until("the lock is free", |story| story.data(Server(1), "/lock").is_none());
