@@ -313,3 +313,12 @@ fn a_dry_run_of_find_prints_what_the_deletion_prints() {
     assert_eq!(preview.0, 1, "one znode is protected");
     assert_eq!(zk.ok("cli -q ls /l/a").trim(), "[]");
 }
+
+#[test]
+fn setquota_finishes_an_interrupted_one() {
+    let fixture = Fixture::start();
+    for line in ["create /a", "setquota -n 5 /a", "delete /zookeeper/quota/a/zookeeper_stats", "setquota -n 7 /a"] {
+        fixture.ok(&format!("cli -q {line}"));
+    }
+    assert!(fixture.ok("cli -q listquota /a").contains("count=7"));
+}

@@ -185,9 +185,13 @@ fn write(cx: &Context, path: &str, requested: &[(&'static str, i64)]) -> Result<
     let mut limits = if fresh { Limits::unset() } else { read(cx, &limits_path)? };
     requested.iter().for_each(|(key, number)| limits.set(key, *number));
     if fresh {
-        let mode = CreateMode::Persistent;
-        cx.session.create(&limits_path, Some(limits.to_string().as_bytes()), &acl, mode)?;
-        cx.session.create(&stats_path, Some(b"count=0,bytes=0"), &acl, mode)?;
+        cx.session.create(&limits_path, Some(limits.to_string().as_bytes()), &acl, CreateMode::Persistent)?;
+    }
+    // An interrupted command leaves the limits without the statistics.
+    if cx.session.exists(&stats_path, false)?.is_none() {
+        cx.session.create(&stats_path, Some(b"count=0,bytes=0"), &acl, CreateMode::Persistent)?;
+    }
+    if fresh {
         limits = read(cx, &limits_path)?;
         return warn(cx, &limits, &read(cx, &stats_path)?);
     }
