@@ -4,7 +4,7 @@
 use super::probe::Probe;
 use super::set_aside;
 use crate::config::Config;
-use crate::disk::{Dirs, RealDisk, read_small, size_below};
+use crate::disk::{Dirs, RealDisk, kept, read_small, size_below};
 use crate::server::oracle::oracle_grants;
 use crate::survey::DiskSpace;
 use crate::telemetry::admin::view::Sizes;
@@ -60,10 +60,13 @@ impl FileGauges {
         let [data, logs, newest] = [(); 3].map(|()| dirs.clone());
 
         FileGauges {
-            data_dir: Probe::new(move || DataDir {
-                space: space_of(&data.snapshots),
-                set_aside_count: set_aside::count(&data),
-                set_aside_warning: set_aside::warning(&data),
+            data_dir: Probe::new(move || {
+                let kept = kept(&RealDisk, &data);
+                DataDir {
+                    space: space_of(&data.snapshots),
+                    set_aside_count: kept.len(),
+                    set_aside_warning: set_aside::warning(&kept),
+                }
             }),
             log_space: Probe::new(move || space_of(&logs.logs)),
             last_backup: config

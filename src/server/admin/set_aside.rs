@@ -3,16 +3,10 @@
 
 use crate::config::ANY_CONFIG_FILE;
 use crate::disk::procedures::disaster_recovery::{ChosenCopy, lost_choice_advice};
-use crate::disk::{Dirs, RealDisk, kept};
+use crate::disk::{Dirs, RealDisk};
 
-/// The number of `kept-N` directories.
-pub(super) fn count(dirs: &Dirs) -> usize {
-    kept(&RealDisk, dirs).len()
-}
-
-/// A sentence without its subject.
-pub(super) fn warning(dirs: &Dirs) -> Option<String> {
-    let all = kept(&RealDisk, dirs);
+/// A sentence without its subject, about these `kept-N` directories.
+pub(super) fn warning(all: &[Dirs]) -> Option<String> {
     let names = Vec::from_iter(all.iter().filter_map(|kept| kept.snapshots.file_name()?.to_str())).join(", ");
 
     let notice =

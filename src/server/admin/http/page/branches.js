@@ -63,7 +63,7 @@ function refused(error) {
   return { children: [], more: 0, total: 0, costMs: 0, pzxid: "", listedAt: 0, readAt: 0, error: error.message };
 }
 
-const source = new Source(["tree"], 2000, async () => {
+const source = new Source(["tree"], 2500, async () => {
   const open = [...branches];
   const listings = await Promise.all(open.map(([path, branch]) => list(path, branch).catch(refused)));
 

@@ -55,7 +55,7 @@ function draw(status) {
     group("warnings", status.warnings));
 }
 
-const source = new Source(["ensemble"], 2000, async () => {
+const source = new Source(["ensemble"], 5000, async () => {
   const { status, own_id: ownId = null, pages = {}, error = "" } = await get("ensemble");
   return () => {
     const hasChanged = ensemble.error !== error;

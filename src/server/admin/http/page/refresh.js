@@ -51,7 +51,8 @@ export class Source {
     }
 
     this.isReading = false;
-    this.dueAt = Date.now() + waitMs;
+    // Sources that are due at the same moment wake the server's threads only once.
+    this.dueAt = Math.round((Date.now() + waitMs) / this.intervalMs) * this.intervalMs;
     mark();
   }
 }

@@ -79,7 +79,7 @@ function drawTrouble(failure) {
   clearTiles();
 }
 
-new Source(["load", "disk"], 2000, async () => {
+new Source(["load", "disk"], 5000, async () => {
   const overview = await get("overview", { since: lastSampleMs() }, { timeoutMs: TIMEOUT_MS }).catch((error) => {
     if (error instanceof Failure) drawTrouble(error);
     throw error;
@@ -93,7 +93,7 @@ new Source(["load", "disk"], 2000, async () => {
   };
 });
 
-new Source(["latency"], 5000, async () => {
+new Source(["latency"], 10000, async () => {
   const { rows, is_recent: isRecent } = await get("latency");
   const percentiles = ["p50", "p90", "p99", "p99.9"].map((title) => ({ title, kind: "num" }));
   const ms = (/** @type {?number} */ value) => (value !== null && value < 1 ? "< 1" : count(value));

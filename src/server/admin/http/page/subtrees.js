@@ -35,7 +35,7 @@ function draw(answer, at) {
     answer.hides_children && note("ACLs hide some subtrees, which may be larger. To see them, authenticate in the Tree section."));
 }
 
-const source = new Source(["subtrees"], 5000, async () => {
+const source = new Source(["subtrees"], 10000, async () => {
   try {
     const answer = await get("subtrees", { path: top });
     return () => (draw(answer, Date.now()), answer.cost_ms * PAUSE_FACTOR);

@@ -82,7 +82,7 @@ function drawWatches() {
     gapNotes(latest.gaps));
 }
 
-const source = new Source(["talkers", "watches"], 2000, async () => {
+const source = new Source(["talkers", "watches"], 5000, async () => {
   const answer = await askAll("top");
   return () => {
     latest = answer;

@@ -67,7 +67,7 @@ function draw() {
     el("div", { "data-key": "acl" }, el("h3", {}, "ACL"), ...acl));
 }
 
-const ownerSource = new Source(["tree"], 4000, async () => {
+const ownerSource = new Source(["tree"], 5000, async () => {
   const session = ownerSession();
   const result = session ? { session, ...(await askAll("connections", { filter: session })) } : null;
   return () => {
@@ -76,7 +76,7 @@ const ownerSource = new Source(["tree"], 4000, async () => {
   };
 });
 
-const source = new Source(["tree"], 2000, async () => {
+const source = new Source(["tree"], 2500, async () => {
   const { path } = selection;
   const answer = await get("node", { path }).catch((error) => {
     if (!isRefusal(error)) throw error;
