@@ -71,8 +71,9 @@ const RULES: &[(&str, &str)] = &[
     ),
     ("commands::terminal", "wire::printable"),
     ("commands::output_file", "os::platform disk"),
-    ("commands::installation", "config"),
-    ("commands::own_server", "config os::dial security::tls client commands::installation"),
+    ("commands::environment_file", ""),
+    ("commands::installation", "config commands::environment_file"),
+    ("commands::own_server", "config os::dial security client commands::installation commands::environment_file"),
     ("commands::bench", "wire config os::platform os::threads os::dial client"),
     ("commands::pipeline", "wire client"),
     ("commands::subtree", "wire client commands::pipeline"),
@@ -88,12 +89,12 @@ const RULES: &[(&str, &str)] = &[
         "commands::tools",
         "wire config disk telemetry::admin consensus::membership survey state server commands::terminal commands::own_server client security \
          telemetry::metrics commands::output_file commands::subtree commands::cli commands::connect os os::threads \
-         commands::installation",
+         commands::installation commands::environment_file",
     ),
     (
         "commands::ensemble",
         "wire config disk survey commands::terminal client commands::connect commands::http commands::tools \
-         commands::output_file commands::own_server os policy::guard",
+         commands::output_file commands::own_server os policy::guard security::auth",
     ),
     (
         "commands::top",

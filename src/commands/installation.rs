@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::config::{Config, ConfigError, SystemProperties, belongs_to_member};
+use super::environment_file::EnvironmentFile;
+use crate::config::{Config, ConfigError, SystemProperties, belongs_to_member, text};
 
 /// The path that the manual and the units use.
 const STANDARD_CONFIG: &str = "/etc/zookeeper/zoo.cfg";
@@ -69,26 +70,10 @@ pub(crate) fn is_service(file: &Path) -> bool {
     std::path::absolute(file).is_ok_and(|file| file.starts_with(SERVICE_CONFIG_DIR)) || is_unit_config(file)
 }
 
-/// The variables that the unit gives its server.
-#[derive(Default)]
-pub(crate) struct ServiceEnvironment(String);
-
-/// Empty if `config` is not meant for the unit, or this user cannot read the variables.
-pub(crate) fn service_environment(config: &Path) -> ServiceEnvironment {
-    let text = is_service(config).then(|| fs::read_to_string(SERVICE_ENVIRONMENT).ok()).flatten();
-    text.map(ServiceEnvironment::of).unwrap_or_default()
-}
-
-impl ServiceEnvironment {
-    pub(crate) fn of(text: String) -> Self {
-        ServiceEnvironment(text.replace("\\\n", ""))
-    }
-
-    pub(crate) fn get(&self, name: &str) -> Option<String> {
-        let value = self.0.lines().rev().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix('='))?;
-        let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
-        Some(unquoted.unwrap_or(value).to_owned())
-    }
+/// The variables that the unit gives its server. Empty if `config` is not meant for the unit, or this user cannot read them.
+pub(crate) fn service_environment(config: &Path) -> EnvironmentFile {
+    let bytes = is_service(config).then(|| text::read_bytes(SERVICE_ENVIRONMENT.as_ref()).ok()).flatten();
+    EnvironmentFile::parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()))
 }
 
 pub(crate) fn is_unit_config(file: &Path) -> bool {

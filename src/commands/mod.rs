@@ -9,6 +9,7 @@ pub(crate) mod command_line;
 pub(crate) mod connect;
 pub(crate) mod dev;
 mod ensemble;
+mod environment_file;
 mod http;
 mod installation;
 mod output_file;

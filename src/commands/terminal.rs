@@ -54,6 +54,18 @@ pub(crate) fn escape(text: &str) -> String {
     escaped
 }
 
+/// Formats rows as aligned columns. The cells are escaped, because they come from the network.
+pub(crate) fn table(rows: &[Vec<String>]) -> String {
+    let escape = |row: &Vec<String>| row.iter().map(|cell| crate::wire::printable::escape(cell).into_owned()).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(escape).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).min(100);
+    let line = |row: &Vec<String>| {
+        let cells: Vec<_> = row.iter().enumerate().map(|(column, cell)| format!("{cell:0$}", width(column))).collect();
+        cells.join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -232,7 +232,8 @@ impl Config {
 
     /// Validates the lines of a zoo.cfg for other hosts, each by itself. Unlike a start, this refuses a key that zoo.cfg
     /// cannot have, a value that would fall back to its default, and a boolean that is neither of its two words.
-    pub(crate) fn check_lines(properties: &Properties) -> Result<(), ConfigError> {
+    /// It also refuses a value that is surely a mistake, unless that is a password. Returns the other warnings.
+    pub(crate) fn check_lines(properties: &Properties) -> Result<Vec<String>, ConfigError> {
         let reading = |line: &Property| Entry::find(&line.key).map(|entry| entry.key.reading);
         // A host name may resolve only on those hosts.
         let mut properties = properties.clone();
@@ -251,11 +252,17 @@ impl Config {
                 let meaning = reading.odd_switch(&line.value)?;
                 Some(format!("{} would mean {meaning}; write {}", shown(&line.value), reading.describe()))
             });
-            if let Some(why) = ignored.or(odd).or_else(|| fallback_reason(&line.key, &line.value)) {
+            let plain = reading(line).filter(|reading| *reading != Reading::Secret);
+            let mistake = plain.and_then(|reading| mistakes::in_value(&line.key, reading, &line.value));
+            if let Some(why) =
+                ignored.or(odd).or(mistake.map(String::from)).or_else(|| fallback_reason(&line.key, &line.value))
+            {
                 return Err(ConfigError { key: note.key.clone(), line: note.line, ..ConfigError::new(why) });
             }
         }
-        Ok(())
+
+        let warnings = config.more.notes.iter().filter(|note| note.loudness >= Loudness::Warn);
+        Ok(warnings.map(ToString::to_string).collect())
     }
 
     /// Whether a line of this configuration's file has an unknown key.

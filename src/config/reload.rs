@@ -35,6 +35,8 @@ const RELOADABLE: &[&str] = &[
     name::autopurge_snap_retain_count,
     name::autopurge_purge_interval,
     name::super_digest,
+    name::operator_digests,
+    name::reader_digests,
     name::admin_require_administrator,
     name::sasl_super_password,
     name::session_secret_file,

@@ -299,6 +299,11 @@ super::accepted_table::with_further_keys! {
     super_digest: Option<SecretText> = Key::prop("DigestAuthenticationProvider.superDigest", Secret, "", Now)
         .otherwise("no super user"),
         "user:hash of the digest scheme's super user, who bypasses all ACLs.";
+    operator_digests: Option<SecretText> = Key::prop("operatorDigests", Secret, "", Now).otherwise("none"),
+        "Further super users, each as user:hash, separated by commas. Apache ZooKeeper ignores this key.";
+    reader_digests: Option<SecretText> = Key::prop("readerDigests", Secret, "", Now).otherwise("none"),
+        "Digest users in the same form who may read whatever the ACLs say, and may list the sessions on the admin port. \
+         Confinement applies to them. Apache ZooKeeper ignores this key.";
     enforce_auth_enabled: bool = Key::prop("enforce.auth.enabled", Truth, "false", Now),
         "Whether clients must authenticate with one of enforce.auth.schemes before any request.";
     enforce_auth_schemes: Vec<String> = Key::prop("enforce.auth.schemes", List, "", Now).otherwise("none"),
@@ -378,6 +383,9 @@ super::accepted_table::with_further_keys! {
         "Accept only HTTPS on the admin port, with the stores of ssl.quorum.";
     admin_need_client_auth: bool = Key::prop("admin.needClientAuth", Truth, "false", Now),
         "Require a client certificate for HTTPS on the admin port.";
+    admin_trust_store_location: Option<PathBuf> = Key::prop("admin.trustStore.location", Path, "", Now)
+        .otherwise("that of ssl.quorum"),
+        "PEM file with the CAs of the callers that the admin port admits. It must include the members' CA.";
     admin_rate_limiter_interval_ms: Millis = Key::prop("admin.rateLimiterIntervalInMS", Int, "300000", Now)
         .unit(Milliseconds),
         "Interval in which the admin server allows one restore and 1,000 snapshots.";
@@ -399,6 +407,8 @@ super::accepted_table::with_further_keys! {
         "Restrict the privileged commands of the admin port to the super user, and to digest or ip identities to \
          which the ACL of / grants ADMIN. Without it, that applies only to callers that are not on a member's host. \
          While / has its open ACL, any client can add itself to it.";
+    setup_stage: Option<u16> = Key::prop("setup.stage", Int, "", Now),
+        "Written by oxkeeper setup for an adopted ensemble. The status report has it, so that no member skips a stage.";
     status_report_enabled: bool = Key::prop("statusReport.enabled", Truth, "true", Now),
         "Serve the status report on the client port, without authentication. It gives oxkeeper status and the web \
          page the server list, digests and free disk space. If clients must authenticate, the report omits these \

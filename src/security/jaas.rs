@@ -12,6 +12,8 @@ pub(crate) const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginMod
 pub(crate) const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
 /// The prefix of an option that defines a user.
 pub(crate) const USER: &str = "user_";
+/// The system property that names the file.
+pub(crate) const PROPERTY: &str = "java.security.auth.login.config";
 
 /// The path of the JAAS file. As in Java, the property may be a `file:` URL, and may begin with `=` (use only this
 /// file).

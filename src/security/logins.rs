@@ -1,7 +1,7 @@
 //! Builds a server's SASL credentials, passwords or Kerberos, from the JAAS file (`java.security.auth.login.config`).
 
 use super::kerberos::service::{self as kerberos, Tickets};
-use crate::config::{Config, LoginModule};
+use crate::config::{Config, LoginModule, Secret};
 use crate::security::auth::Policy;
 use crate::security::auth::sasl::{Logins, Mechanism};
 use crate::security::jaas::{self, USER};
@@ -116,10 +116,17 @@ pub(crate) fn of_clients(config: &Config) -> Result<Option<Arc<Logins>>, LoginEr
     Ok(Some(Arc::new(Logins::new(Mechanism::Passwords { users, seed: rand::random() }, tolerant))))
 }
 
-/// A policy with the super user of a reloaded configuration.
-pub(crate) fn with_super_digest(policy: &Policy, config: &Config) -> Arc<Policy> {
+/// A policy with the super users and the readers of this configuration.
+pub(crate) fn with_digests(policy: &Policy, config: &Config) -> Arc<Policy> {
+    let list = |digests: &Option<Secret>| {
+        let entries = digests.iter().flat_map(|text| text.expose().split(',')).map(str::trim);
+        entries.filter(|entry| !entry.is_empty()).map(String::from).collect()
+    };
+
     Arc::new(Policy {
         super_digest: config.super_digest.as_ref().map(|digest| digest.expose().to_owned()),
+        operator_digests: list(&config.operator_digests),
+        reader_digests: list(&config.reader_digests),
         ..policy.clone()
     })
 }

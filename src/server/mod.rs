@@ -41,7 +41,7 @@ pub(crate) use dry_run::{DataSummary, describe_choice, describe_dispute, dry_run
 pub(crate) use full_disk::wait_for_space;
 pub use guard::ServerGuard;
 pub(crate) use standalone_secret::StandaloneSecret;
-pub(crate) use tls::certificate_obstacles;
+pub(crate) use tls::{certificate_obstacles, certificates_of_members};
 
 use crate::config::{Config, ConfigFile, SystemProperties};
 use crate::disk::{Dirs, StoreError, owner};
@@ -311,7 +311,7 @@ impl Server {
 }
 
 /// The provider of metrics that a configuration names (`metricsProvider.className`).
-fn provider_of(config: &Config) -> Provider {
+pub(crate) fn provider_of(config: &Config) -> Provider {
     match config.metrics_provider_class.rsplit('.').next() {
         Some("PrometheusMetricsProvider") => Provider::Prometheus,
         Some("NullMetricsProvider") => Provider::None,

@@ -187,7 +187,7 @@ impl Security {
         Ok(Security {
             passwords,
             confinement,
-            policy: Arc::new(policy_of(config)?),
+            policy: policy_of(config)?,
             logins: logins::of_clients(config).map_err(|error| ServerError::login(error.0))?,
         })
     }
@@ -297,7 +297,7 @@ fn rules(config: &Config, storage: &Storage<RealDisk>, policy: &Arc<Policy>) -> 
     }
 }
 
-fn policy_of(config: &Config) -> Result<Policy, ServerError> {
+fn policy_of(config: &Config) -> Result<Arc<Policy>, ServerError> {
     let schemes = config.auth_schemes();
     let enforced = if config.session_require_sasl {
         Some(vec!["sasl".to_owned()])
@@ -309,7 +309,6 @@ fn policy_of(config: &Config) -> Result<Policy, ServerError> {
         digest_enabled: config.digest_auth_enabled,
         digest_algorithm: Algorithm::parse(&config.digest_auth_algorithm)
             .map_err(|error| ServerError::Unsupported(error.to_string()))?,
-        super_digest: config.super_digest.as_ref().map(|digest| digest.expose().to_owned()),
         sasl: schemes.contains("sasl"),
         let_any_sasl_user: config.let_any_sasl_user_do_x.clone(),
         sasl_super_users: config.more.super_users.values().cloned().collect(),
@@ -318,7 +317,8 @@ fn policy_of(config: &Config) -> Result<Policy, ServerError> {
         ensemble: schemes.contains("ensemble"),
         ensemble_names: (!config.ensemble_auth_names.is_empty()).then(|| config.ensemble_auth_names.clone()),
         enforced_schemes: enforced,
+        ..Policy::default()
     };
     policy.validate().map_err(|error| ServerError::Unsupported(error.to_string()))?;
-    Ok(policy)
+    Ok(logins::with_digests(&policy, config))
 }

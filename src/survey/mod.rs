@@ -30,6 +30,7 @@ mod separate;
 mod session_secrets;
 mod sessions;
 mod slow_writes;
+mod stages;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -51,6 +52,7 @@ pub(crate) use report::{
 };
 pub(crate) use session_secrets::SecretsReport;
 pub(crate) use sessions::{Session, SessionListing, session_id};
+pub(crate) use stages::LAST_STAGE;
 pub(crate) use status::{Health, MemberStatus, Status};
 
 /// What `/readyz` says during a start. The client port is closed until then.

@@ -88,6 +88,9 @@ pub(crate) struct Report {
     /// `None` if the server confines no client.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confinement: Option<ConfinementReport>,
+    /// `setup.stage`, as the server was started with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub setup_stage: Option<u16>,
     /// The last rehearsal that has finished.
     pub rehearsal: Option<Rehearsal>,
     /// The time of which the limits of a rehearsal are multiples. `None` if the server cannot rehearse.

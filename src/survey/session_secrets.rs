@@ -124,7 +124,7 @@ impl Status {
         others.into_iter().find(|(_, other)| refuses(other)).map(|(other, _)| other)
     }
 
-    fn known_secrets(&self) -> BTreeMap<i64, SecretsReport> {
+    pub(crate) fn known_secrets(&self) -> BTreeMap<i64, SecretsReport> {
         self.members
             .iter()
             .filter_map(|member| Some((member.id, SecretsReport::of(member.report.as_ref()?)?)))

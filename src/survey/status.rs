@@ -159,6 +159,7 @@ impl Status {
             ..Status::default()
         }
         .with_confinement_compared()
+        .with_stages_compared()
         .with_advice()
     }
 

@@ -28,7 +28,7 @@ enum Command {
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
     match &args.command {
         None => setup::create(&args.create, out),
-        Some(Command::Files(command)) => setup::run(command, &own_ensemble::enforcement, out),
+        Some(Command::Files(command)) => setup::run(command, &own_ensemble::OwnEnsemble, out),
         Some(Command::Apply(args)) => apply::run(args, out),
     }
 }

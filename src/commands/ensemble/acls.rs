@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::client::{Client, CreateMode, Error};
-use crate::commands::tools::setup::{ADMINISTRATOR, Installed, Share, Tenant};
+use crate::commands::tools::setup::{Installed, Share, Tenant};
 use crate::config::{ConfinementMode, shell_quote};
 use crate::wire::proto::ErrorCode;
 use crate::wire::proto::acl::{self, Acl};
@@ -29,8 +29,18 @@ fn at(path: &str) -> impl FnOnce(Error) -> Failed {
     move |error| Failed(path.to_owned(), error)
 }
 
-fn of_administrator() -> [Acl; 1] {
-    [Acl::new(acl::ALL, "sasl", ADMINISTRATOR)]
+fn of_administrator(installed: &Installed) -> [Acl; 1] {
+    [Acl::new(acl::ALL, "sasl", installed.administrator.as_str())]
+}
+
+/// The ACL of an adopted `/`. Its applications may create and delete top-level znodes, so only ADMIN goes.
+fn without_open_admin(entries: &[Acl], installed: &Installed) -> Option<Vec<Acl>> {
+    let lowered = |entry: &Acl| match entry.id.scheme == "world" {
+        true => Acl { perms: entry.perms & !acl::ADMIN, ..entry.clone() },
+        false => entry.clone(),
+    };
+    let kept = Vec::from_iter(entries.iter().map(lowered).filter(|entry| entry.perms != 0));
+    with(&kept, &of_administrator(installed)).or((kept != entries).then_some(kept))
 }
 
 fn of_tenant(tenant: &Tenant, permissions: i32) -> [Acl; 2] {
@@ -86,10 +96,10 @@ fn ancestors(installed: &Installed) -> BTreeSet<&str> {
 pub(super) async fn prepare(client: &Client, installed: &Installed) -> Result<Changes, Failed> {
     let mut changes = Changes::default();
     client.sync("/").await.map_err(at("/"))?;
-    changes.protect_root(client).await?;
+    changes.protect_root(client, installed).await?;
 
     for tenant in &installed.tenants {
-        changes.provide_subtree(client, tenant, installed.mode).await?;
+        changes.provide_subtree(client, tenant, installed).await?;
     }
     for tenant in &installed.tenants {
         changes.grant_shares(client, tenant).await?;
@@ -99,7 +109,7 @@ pub(super) async fn prepare(client: &Client, installed: &Installed) -> Result<Ch
     if installed.mode == ConfinementMode::Off && !installed.predates_confinement {
         let without_passage = |entries: &[Acl]| {
             let others = Vec::from_iter(entries.iter().filter(|entry| **entry != passage()).cloned());
-            let rest = if others.is_empty() { of_administrator().to_vec() } else { others };
+            let rest = if others.is_empty() { of_administrator(installed).to_vec() } else { others };
             entries.contains(&passage()).then_some(rest)
         };
         for path in ancestors(installed) {
@@ -115,16 +125,33 @@ pub(super) async fn open_ancestors(client: &Client, installed: &Installed) -> Re
     for path in ancestors(installed) {
         opened.extend(amend(client, path, |entries| with(entries, &[passage()])).await?.then(|| path.to_owned()));
     }
+
+    // The rules keep an application to its own znodes among its parents' children.
+    for tenant in &installed.tenants {
+        let wanted = [Acl::new(acl::CREATE | acl::DELETE, "x509", tenant.subject.as_str())];
+        for parent in BTreeSet::from_iter(tenant.own_znodes.iter().map(|path| parent_of(path))) {
+            let is_changed = amend(client, parent, |entries| with(entries, &wanted)).await?;
+            opened.extend((is_changed && !opened.iter().any(|path| path == parent)).then(|| parent.to_owned()));
+        }
+    }
     Ok(opened)
+}
+
+fn parent_of(path: &str) -> &str {
+    &path[..path.rfind('/').unwrap_or(0).max(1)]
 }
 
 impl Changes {
     /// Gives the administrator those of the server's own znodes that any client could take.
-    async fn protect_root(&mut self, client: &Client) -> Result<(), Failed> {
+    async fn protect_root(&mut self, client: &Client, installed: &Installed) -> Result<(), Failed> {
         // A parent comes first, so that no client can add an open child afterwards.
         let mut pending = [QUOTA, ZOOKEEPER, "/"].map(String::from).to_vec();
         while let Some(path) = pending.pop() {
-            if amend(client, &path, |entries| is_open(entries).then(|| of_administrator().to_vec())).await? {
+            let protect = |entries: &[Acl]| match path == "/" && installed.stage.is_some() {
+                true => without_open_admin(entries, installed),
+                false => is_open(entries).then(|| of_administrator(installed).to_vec()),
+            };
+            if amend(client, &path, protect).await? {
                 self.protected.push(path.clone());
             }
             if path.starts_with(QUOTA) {
@@ -135,10 +162,10 @@ impl Changes {
         Ok(())
     }
 
-    async fn provide_subtree(&mut self, client: &Client, tenant: &Tenant, mode: ConfinementMode) -> Result<(), Failed> {
+    async fn provide_subtree(&mut self, client: &Client, tenant: &Tenant, installed: &Installed) -> Result<(), Failed> {
         let (Tenant { name, subject, subtree, .. }, own) = (tenant, of_tenant(tenant, acl::ALL));
         for parent in tenant.ancestors().skip(1) {
-            create(client, parent, &of_administrator()).await?;
+            create(client, parent, &of_administrator(installed)).await?;
         }
         if create(client, subtree, &own).await? {
             self.created.push(subtree.clone());
@@ -148,8 +175,11 @@ impl Changes {
         let mut is_reserved = false;
         let with_certificate = |entries: &[Acl]| {
             let named = entries.iter().find(|entry| own.iter().any(|identity| identity.id == entry.id));
-            // Hadoop opens its own top znode.
-            is_reserved = if is_open(entries) { mode == ConfinementMode::Enforce } else { named.is_some() };
+            // Hadoop opens its own top znode, and an adopted application has its own logins.
+            is_reserved = match is_open(entries) {
+                true => installed.mode == ConfinementMode::Enforce,
+                false => named.is_some() || installed.stage.is_some(),
+            };
             with(entries, &[Acl::new(named?.perms, "x509", subject.as_str())])
         };
         if amend(client, subtree, with_certificate).await? {

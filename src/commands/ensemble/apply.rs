@@ -7,11 +7,14 @@ use serde_json::json;
 
 use super::acls::{self, Changes, Failed};
 use super::own_ensemble::all_enforce;
-use super::{Common, Failure, Outcome, Output, Target, Waiter, in_session, invalid, refused, reload, seconds};
+use super::{
+    Common, Failure, Outcome, Output, Target, Waiter, client_ports, in_session, invalid, refused, reload, seconds,
+};
 use crate::client::Client;
 use crate::commands::own_server::own_secure_port;
-use crate::commands::tools::setup::Installed;
+use crate::commands::tools::setup::{Installed, after_stage};
 use crate::config::{ConfinementMode, ReloadMode};
+use crate::survey::LAST_STAGE;
 use crate::wire::printable::escape;
 use crate::wire::proto::ErrorCode;
 
@@ -34,8 +37,17 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
         args.common.connection.has_server() || std::env::var_os("OXKEEPER_SERVER").is_some_and(|it| !it.is_empty());
     let own = if is_named { None } else { own_secure_port() };
 
+    let installed = Installed::read();
+    // Before stage 2, the commands have no login, and some members may have no secure port.
+    if let Ok(Installed { stage: Some(stage @ ..2), .. }) = installed {
+        return args.common.run(out, |target| {
+            let text = check_stage(target, stage)?.unwrap_or_default();
+            Ok(Outcome { code: 0, json: json!({"next": text}), text })
+        });
+    }
+
     args.common.naming(own.as_slice()).run(out, |target| {
-        let installed = Installed::read()?;
+        let installed = installed?;
         if !target.connector.is_secure_port {
             return Err(invalid(format!(
                 "{} is not a secure port of this host's ensemble; nothing was changed. Omit --server, unset \
@@ -45,16 +57,25 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
         }
         wait_for_members(target, args.timeout)?;
 
-        let mut changes = as_super_user(target, async |client| acls::prepare(client, &installed).await)?;
+        let next = installed.stage.map(|stage| check_stage(target, stage)).transpose()?.flatten();
+        let lines = client_ports::set(target, &installed.client_addresses, args.timeout)?;
+
+        // Until the last stage, clients without the files of `setup` must be able to use every znode as before.
+        let is_finished = installed.stage.is_none_or(|stage| stage == LAST_STAGE);
+        let mut changes = match is_finished {
+            true => as_super_user(target, async |client| acls::prepare(client, &installed).await)?,
+            false => Changes::default(),
+        };
         let reloaded = reload::all(target, ReloadMode { is_forced: false, is_dry_run: false })?;
-        if installed.mode == ConfinementMode::Enforce {
+        if is_finished && installed.mode == ConfinementMode::Enforce {
             open_ancestors(target, &installed, &mut changes)?;
         }
 
         let Changes { protected, created, granted, opened, closed, warnings } = &changes;
         let done =
             |verb: &str, paths: &[String]| Vec::from_iter(paths.iter().map(|it| format!("{verb} {}", escape(it))));
-        let lines = [
+        let text = [
+            done("reconfigured", &lines),
             done("protected", protected),
             done("created", created),
             done("extended the ACL of", granted),
@@ -62,12 +83,27 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
             vec![reloaded.text],
             done("applications can now pass", opened),
             done("warning:", warnings),
+            Vec::from_iter(next.clone()),
         ];
 
         let mut json = json!(changes);
         json["servers"] = reloaded.json["servers"].clone();
-        Ok(Outcome { code: reloaded.code, text: lines.concat().join("\n"), json })
+        json["reconfigured"] = lines.into();
+        json["next"] = next.into();
+        Ok(Outcome { code: reloaded.code, text: text.concat().join("\n"), json })
     })
+}
+
+/// Fails unless the members that respond run the stage of this host's bundle. Returns the next step, if there is one.
+fn check_stage(target: &Target, stage: u16) -> Result<Option<String>, Failure> {
+    let mut others = target.status()?.stages().into_iter().filter_map(|(id, running)| Some((id, running?)));
+    match others.find(|(_, running)| *running != stage) {
+        Some((id, running)) => Err(refused(format!(
+            "server.{id} runs stage {running}, and this host's bundle has stage {stage}; nothing was changed. Give all \
+             members their bundles, and restart them in turn"
+        ))),
+        None => Ok(after_stage(stage).map(|next| format!("the members run stage {stage}. Next, {next}"))),
+    }
 }
 
 fn as_super_user<T>(target: &Target, work: impl AsyncFnOnce(&Client) -> Result<T, Failed>) -> Result<T, Failure> {

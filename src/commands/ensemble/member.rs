@@ -312,7 +312,7 @@ fn notes(status: &Status) -> String {
 
 /// Applies `change` if the active configuration is still `active`. Returns a reason if the failure is transient or the
 /// outcome unknown; the caller must then read the state again.
-fn reconfig(target: &Target, change: &Change, active: &Ensemble) -> Result<Option<String>, Failure> {
+pub(super) fn reconfig(target: &Target, change: &Change, active: &Ensemble) -> Result<Option<String>, Failure> {
     let line = |member: &Member| format!("server.{}={member}", member.id);
     let (joining, leaving, all) = match change {
         // Only the non-incremental form takes a line without a client address.

@@ -6,6 +6,7 @@ mod acls;
 mod admin;
 pub(super) mod apply;
 mod census;
+mod client_ports;
 mod expire;
 mod loading;
 mod member;
@@ -31,7 +32,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::connect::{self, ConnectArgs, Connector};
-use super::terminal;
+use super::terminal::{self, table};
 use super::tools::{Failure, Output};
 use crate::client::Client;
 use crate::config::shell_quote;
@@ -290,16 +291,4 @@ impl Waiter {
         }
         has_time
     }
-}
-
-/// Formats rows as aligned columns. The cells are escaped, because they come from the network.
-fn table(rows: &[Vec<String>]) -> String {
-    let escape = |row: &Vec<String>| row.iter().map(|cell| printable::escape(cell).into_owned()).collect();
-    let rows: Vec<Vec<String>> = rows.iter().map(escape).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).min(100);
-    let line = |row: &Vec<String>| {
-        let cells: Vec<_> = row.iter().enumerate().map(|(column, cell)| format!("{cell:0$}", width(column))).collect();
-        cells.join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }

@@ -1,16 +1,16 @@
 //! What the tools for files need to know of the running ensemble that this host belongs to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::census::{AdminArgs, Census};
-use super::{Failure, Target, acls, in_session};
+use super::{Failure, Target, acls, in_session, refusals};
 use crate::client::{Client, Error};
 use crate::commands::connect::ConnectArgs;
 use crate::commands::own_server::own_secure_port;
 use crate::commands::tools::Reliance;
-use crate::commands::tools::setup::{Installed, Tenant};
-use crate::survey::{ConfinementMode, MemberStatus, Prober, Session, Status, TLS_RESPONSE_TIMEOUT};
+use crate::commands::tools::setup::{Installed, Members, Tenant};
+use crate::survey::{ConfinementMode, MemberStatus, Prober, SecretsReport, Session, Status, TLS_RESPONSE_TIMEOUT};
 
 const TREE_TIMEOUT: Duration = Duration::from_secs(60);
 /// HBase has this znode in its top znode.
@@ -22,7 +22,11 @@ const NAME_SERVICES_MAX: usize = 32;
 
 fn own_target() -> Result<Target, String> {
     let server = own_secure_port().ok_or("this host's zoo.cfg has no secureClientPort")?;
-    let connector = ConnectArgs::default().naming(&[server]).connector()?;
+    target_of(&ConnectArgs::default().naming(&[server]))
+}
+
+fn target_of(args: &ConnectArgs) -> Result<Target, String> {
+    let connector = args.connector()?;
     let prober = Prober { tls: connector.configuration.tls.clone(), timeout: TLS_RESPONSE_TIMEOUT };
     Ok(Target::new(connector, prober))
 }
@@ -43,9 +47,42 @@ pub(super) fn all_enforce(status: &Status) -> Result<(), String> {
     })
 }
 
-pub(crate) fn enforcement() -> Result<(), String> {
-    let status = own_target().and_then(|target| target.status().map_err(|failure| failure.text));
-    all_enforce(&status.map_err(|why| format!("the members could not be asked ({why})"))?)
+pub(crate) struct OwnEnsemble;
+
+/// It prefers the plaintext port, which all members have during an adoption.
+fn own_status() -> Result<Status, String> {
+    target_of(&ConnectArgs::default())?.status().map_err(|failure| failure.text)
+}
+
+impl Members for OwnEnsemble {
+    fn enforcement(&self) -> Result<(), String> {
+        let status = own_target().and_then(|target| target.status().map_err(|failure| failure.text));
+        all_enforce(&status.map_err(|why| format!("the members could not be asked ({why})"))?)
+    }
+
+    fn stages(&self) -> Result<BTreeMap<i64, Option<u16>>, String> {
+        Ok(own_status()?.stages())
+    }
+
+    fn secrets(&self) -> Result<BTreeMap<i64, SecretsReport>, String> {
+        Ok(own_status()?.known_secrets())
+    }
+
+    fn clients(&self) -> Result<(Vec<Session>, Vec<String>), String> {
+        let text = |failure: Failure| failure.text;
+        let target = own_target()?;
+        let mut census = Census::new(&target, &AdminArgs::default()).map_err(text)?;
+        census.count("").map_err(text)?;
+        if !census.left_out.is_empty() {
+            return Err(census.notes().join("; "));
+        }
+
+        let mut observed = Vec::new();
+        for member in census.status.members.iter().filter(|member| member.confinement.is_some()) {
+            observed.extend(refusals::listing(&target, member).map_err(text)?.rules.into_keys());
+        }
+        Ok((census.sessions.into_values().collect(), observed))
+    }
 }
 
 pub(crate) fn reliance() -> Result<Reliance, String> {

@@ -22,7 +22,7 @@ pub(super) fn run(target: &Target) -> Result<Outcome, Failure> {
     Ok(outcome(results))
 }
 
-fn listing(target: &Target, member: &MemberStatus) -> Result<RefusalListing, Failure> {
+pub(super) fn listing(target: &Target, member: &MemberStatus) -> Result<RefusalListing, Failure> {
     let url = control_url(member, target).map_err(refused)?;
     let refusals = send(target, &url, "GET", "member_report")?["refusals"].take();
 

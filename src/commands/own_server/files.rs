@@ -4,7 +4,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::commands::installation::{ServiceEnvironment, is_service};
+use crate::commands::environment_file::EnvironmentFile;
+use crate::commands::installation::is_service;
 use crate::config::{ClientAddress, Ensemble, Member, Properties, SystemProperties, text};
 
 pub(super) const ORIGIN: &str = "the installed configuration";
@@ -37,7 +38,7 @@ struct Settings {
 }
 
 impl Installed {
-    pub(super) fn read(config: &Path, environment: &ServiceEnvironment) -> io::Result<Installed> {
+    pub(super) fn read(config: &Path, environment: &EnvironmentFile) -> io::Result<Installed> {
         let (system, _) = SystemProperties::collect([], "SERVER_JVMFLAGS", |name| environment.get(name));
         let settings = Settings { file: properties(config)?, system };
         let (ensemble, unknown_members) = match settings.ensemble() {

@@ -18,11 +18,11 @@ use crate::client::{self, DEFAULT_PORT, Login};
 use crate::config::address_families::look_up;
 use crate::config::{ClientAddress, Ensemble, Host, Member, SystemProperties, text};
 use crate::os::dial;
+use crate::security::jaas::PROPERTY as JAAS_FILE;
 use crate::security::tls::Dialler;
 use files::Installed;
 
 const SECURE: &str = "zookeeper.client.secure";
-const JAAS_FILE: &str = "java.security.auth.login.config";
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How a command reaches its servers.

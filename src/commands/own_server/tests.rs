@@ -1,7 +1,7 @@
 use std::fs;
 
 use super::*;
-use crate::commands::installation::ServiceEnvironment;
+use crate::commands::environment_file::EnvironmentFile;
 
 const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/tls/testdata/server.jks");
 const TRUST_STORE: &str = "zookeeper.ssl.trustStore.location";
@@ -36,7 +36,7 @@ impl Site {
             fs::write(home.path().join(name), at_home(&text)).unwrap();
         }
 
-        let environment = ServiceEnvironment::of(at_home(environment));
+        let environment = EnvironmentFile::parse(&at_home(environment));
         let mut installed = Installed::read(&home.path().join("zoo.cfg"), &environment).unwrap();
         installed.super_user_file = Some(home.path().join("super.auth"));
         Site { home, installed, is_default_open: false }

@@ -5,9 +5,11 @@ mod changed_defaults;
 mod for_java;
 mod java_confinement;
 mod java_gaps;
+mod java_members;
 mod security;
 mod session_secrets;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -29,6 +31,7 @@ use crate::config::address_families::AddressFamilies;
 use crate::config::{Config, Loudness, Note, Properties, SystemProperties, shell_quote};
 use crate::disk::{Dirs, process_scan};
 use crate::os::platform;
+use crate::security::jaas;
 use crate::server::{DataSummary, certificate_obstacles, dry_run_recovery, dry_run_settings, waiting_server};
 use crate::wire::printable;
 use for_java::Release;
@@ -121,13 +124,17 @@ fn inspect(args: &Check) -> (Vec<Finding>, Vec<Finding>) {
     AddressFamilies::adopt_from(&system);
     let config = match load_config(file, &system) {
         Ok(config) => config,
-        Err(error) => return (vec![Finding::new(Level::Risk, error.to_string())], Vec::new()),
+        Err(error) => {
+            let refusal = Finding::new(Level::Risk, error.to_string());
+            return (environment_mistakes(file).chain([refusal]).collect(), Vec::new());
+        }
     };
     let dirs = Dirs::new(&config.data_dir, Some(&config.data_log_dir));
     let sign = in_use::evidence(&dirs);
     let mut findings: Vec<_> = config.more.notes.iter().filter_map(finding_of).collect();
     findings.extend(sign.iter().map(|sign| note(format!("a server is using the data directory: {sign}"))));
     findings.extend(is_quick_start(file).then(|| note("this checks a server that is started without a zoo.cfg")));
+    findings.extend(environment_mistakes(file));
     findings.extend(java_differences(file, &config, &system, &dirs));
     findings.extend(security::notes(&config, process_scan::apache_process(&dirs).is_some()));
     findings.extend(abandoned_staging(&dirs));
@@ -172,6 +179,11 @@ fn inspect(args: &Check) -> (Vec<Finding>, Vec<Finding>) {
     let open_quota = data.as_ref().filter(|_| has_open_root == Some(false)).and_then(|data| data.open_quota.as_deref());
     advice.extend(open_quota.and_then(|path| security::open_quota(effective, path)));
     (findings, advice)
+}
+
+fn environment_mistakes(file: &Path) -> impl Iterator<Item = Finding> + use<> {
+    let mistakes = service_environment(file).mistakes().into_iter();
+    mistakes.map(|mistake| Finding::new(Level::Warning, format!("{SERVICE_ENVIRONMENT}: {mistake}")))
 }
 
 /// The directories that the installed unit would make read-only for its server.
@@ -243,7 +255,7 @@ fn as_prediction(logged: &str) -> String {
 }
 
 /// The system properties that a server would get.
-fn own_properties(file: &Path, properties: &[String]) -> SystemProperties {
+pub(super) fn own_properties(file: &Path, properties: &[String]) -> SystemProperties {
     let service = service_environment(file);
     let arguments = properties.iter().map(|property| format!("-D{property}"));
     SystemProperties::collect(arguments, "SERVER_JVMFLAGS", |name| {
@@ -252,16 +264,33 @@ fn own_properties(file: &Path, properties: &[String]) -> SystemProperties {
     .0
 }
 
-/// The settings that the running Java server has from its command line and environment, and Oxkeeper would lack.
-fn java_differences(file: &Path, config: &Config, system: &SystemProperties, dirs: &Dirs) -> Vec<Finding> {
-    let Some((pid, arguments)) = process_scan::apache_process(dirs) else { return Vec::new() };
+/// The process id and the system properties of the Java server that runs on these directories.
+pub(super) fn java_properties(dirs: &Dirs) -> Option<(u32, SystemProperties)> {
+    let (pid, arguments) = process_scan::apache_process(dirs)?;
     let environment = platform::environment(pid);
     // The JVM reads these itself; zkServer.sh has put the other variables on the command line.
     let variable = |name: &str| {
         let value = environment.iter().find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
         value.filter(|_| name.ends_with("_OPTIONS")).map(str::to_owned)
     };
-    let (java, _) = SystemProperties::collect(arguments, "SERVER_JVMFLAGS", variable);
+    Some((pid, SystemProperties::collect(arguments, "SERVER_JVMFLAGS", variable).0))
+}
+
+/// Whether `setup` has put something equal in the place of this option of the Java server.
+fn is_adopted(key: &str, config: &Config, as_java: &Config) -> bool {
+    let logins = |config: &Config| {
+        let modules = jaas::section_with_warnings(config, &config.sasl_server_config, &mut Vec::new());
+        let options = modules.ok().flatten().into_iter().flatten().flat_map(|module| module.options);
+        BTreeSet::from_iter(options.filter(|(option, _)| option.starts_with(jaas::USER)))
+    };
+    let has_logins = || logins(as_java).is_subset(&logins(config));
+
+    config.setup_stage.is_some() && (key.starts_with("zookeeper.ssl.") || key == jaas::PROPERTY && has_logins())
+}
+
+/// The settings that the running Java server has from its command line and environment, and Oxkeeper would lack.
+fn java_differences(file: &Path, config: &Config, system: &SystemProperties, dirs: &Dirs) -> Vec<Finding> {
+    let Some((pid, java)) = java_properties(dirs) else { return Vec::new() };
     let mut merged = system.clone();
     java.iter().for_each(|(key, property)| merged.set(key, &property.value, "the Java server"));
     merged.notes.extend(java.notes);
@@ -271,7 +300,7 @@ fn java_differences(file: &Path, config: &Config, system: &SystemProperties, dir
     };
     let remarks = as_java.more.notes.iter().filter(|remark| !config.more.notes.contains(remark)).filter_map(finding_of);
     let mut findings: Vec<_> = remarks.map(|remark| note(format!("process {pid}: {}", remark.text))).collect();
-    findings.extend(other_charset(pid, &merged, &environment));
+    findings.extend(other_charset(pid, &merged, &platform::environment(pid)));
     // Secrets are shown as ***, so the raw values are compared.
     let lacks = |key: &str| java_value(&merged, key) != java_value(system, key);
     let is_unknown =
@@ -289,6 +318,7 @@ fn java_differences(file: &Path, config: &Config, system: &SystemProperties, dir
         .map(|(name, class)| (format!("zookeeper.authProvider.{name}"), class.clone()));
     let missing = as_java.shown_properties().into_iter().chain(providers);
     let missing = missing.filter(|(key, _)| lacks(key) && !is_unknown(key) && !is_overridden(key));
+    let missing = missing.filter(|(key, _)| !is_adopted(key, config, &as_java));
     let flags: Vec<_> = missing.map(|(key, value)| format!("-D{key}={}", shell_quote(&value))).collect();
     if !flags.is_empty() {
         let text =

@@ -2,8 +2,8 @@
 //! length of the list. It gives the same answers as `Policy::permits`, which searches the list.
 
 use super::ip::Networks;
-use super::{Policy, Provider, world_permissions};
-use crate::wire::proto::acl::{Acl, Id};
+use super::{Policy, Provider, is_reader, world_permissions};
+use crate::wire::proto::acl::{Acl, Id, READ};
 use hashbrown::{DefaultHashBuilder, HashTable};
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -52,6 +52,7 @@ impl IndexedAcl {
         index.anyone & wanted != 0
             || policy.is_unbound(ids)
             || ids.iter().any(|id| index.permissions(&self.list, policy, id) & wanted != 0)
+            || wanted & READ != 0 && is_reader(ids)
     }
 }
 
@@ -109,6 +110,7 @@ mod tests {
             10 => select(addresses.to_vec()).prop_map(|address| Id::new("ip", address)),
             20 => named.prop_map(|(scheme, name)| Id::new(scheme, name)),
             1 => Just(Id::new("super", "")),
+            1 => Just(Id::new("reader", "")),
         ]
     }
 

@@ -27,7 +27,7 @@ pub(crate) use permission_cache::Verdicts;
 
 use crate::wire::jute::lossy;
 use crate::wire::proto::ErrorCode;
-use crate::wire::proto::acl::{Acl, AclEntry, Id};
+use crate::wire::proto::acl::{Acl, AclEntry, Id, READ};
 use std::collections::HashSet;
 use std::net::IpAddr;
 
@@ -42,6 +42,9 @@ pub(crate) const IDENTITY_BYTES_MAX: usize = 64 << 10;
 /// The maximum size to which the `auth` entries of one ACL may expand. It grows with entries times identities.
 pub(crate) const EXPANSION_BYTES_MAX: usize = 1 << 20;
 
+/// The scheme that marks a login of `readerDigests`. Like `super`, it has no provider.
+const READER: &str = "reader";
+
 /// The settings for authentication and authorization. The default is that of an unconfigured server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Policy {
@@ -53,6 +56,10 @@ pub(crate) struct Policy {
     pub digest_algorithm: Algorithm,
     /// `DigestAuthenticationProvider.superDigest`: the digest identity that is also a super user.
     pub super_digest: Option<String>,
+    /// `operatorDigests`: further ones.
+    pub operator_digests: Vec<String>,
+    /// `readerDigests`: the digest identities that have READ on every znode.
+    pub reader_digests: Vec<String>,
     /// The SASL provider is registered: `sasl` entries are valid and match.
     pub sasl: bool,
     /// `letAnySaslUserDoX`: an entry with exactly this id matches each SASL identity.
@@ -79,6 +86,8 @@ impl Default for Policy {
             digest_enabled: true,
             digest_algorithm: Algorithm::default(),
             super_digest: None,
+            operator_digests: Vec::new(),
+            reader_digests: Vec::new(),
             sasl: false,
             let_any_sasl_user: None,
             sasl_super_users: Vec::new(),
@@ -177,7 +186,10 @@ impl Policy {
     /// No list, or an empty one, is open to all.
     pub(crate) fn permits(&self, list: Option<&[Acl]>, wanted: i32, ids: &[Id]) -> bool {
         let list = list.unwrap_or_default();
-        list.is_empty() || self.is_unbound(ids) || list.iter().any(|acl| self.grants(acl, wanted, ids))
+        list.is_empty()
+            || self.is_unbound(ids)
+            || list.iter().any(|acl| self.grants(acl, wanted, ids))
+            || wanted & READ != 0 && is_reader(ids)
     }
 
     /// Whether all of the wanted permissions are granted (the admin server's rule for snapshot and restore).
@@ -314,9 +326,10 @@ impl Policy {
 
     fn digest_ids(&self, data: &[u8]) -> Vec<Id> {
         let digest = self.digest_algorithm.identity(&lossy(data));
-        let is_super = self.super_digest.as_ref() == Some(&digest);
+        let is_super = self.super_digest.as_ref() == Some(&digest) || self.operator_digests.contains(&digest);
         let super_id = is_super.then(|| Id::new("super", ""));
-        super_id.into_iter().chain([Id::new("digest", digest)]).collect()
+        let reader_id = self.reader_digests.contains(&digest).then(|| Id::new(READER, ""));
+        super_id.into_iter().chain(reader_id).chain([Id::new("digest", digest)]).collect()
     }
 
     fn is_our_ensemble(&self, name: &[u8]) -> bool {
@@ -393,6 +406,10 @@ pub(crate) fn redact(list: &[Acl]) -> Vec<Acl> {
 /// The union of the permissions of the `world:anyone` entries.
 pub(crate) fn world_permissions(list: &[Acl]) -> i32 {
     list.iter().filter(|acl| is_anyone(&acl.id.scheme, &acl.id.id)).fold(0, |perms, acl| perms | acl.perms)
+}
+
+pub(crate) fn is_reader(ids: &[Id]) -> bool {
+    ids.iter().any(|id| id.scheme == READER)
 }
 
 fn is_anyone(scheme: &str, id: &str) -> bool {

@@ -10,6 +10,7 @@ mod cipher_suites;
 mod dial;
 mod distinguished_name;
 mod download;
+mod inspect;
 mod jks;
 mod own_keys;
 mod pem;
@@ -184,7 +185,10 @@ impl<'a> Settings<'a> {
     /// The admin server uses the quorum's settings, without revocation checking (`JettyAdminServer`).
     pub(crate) fn of_admin(config: &'a Config) -> Self {
         let auth = if config.admin_need_client_auth { ClientAuth::Need } else { ClientAuth::None };
-        Settings { peers: "the admin server", auth, revocation: None, client_key: None, ..Self::of_members(config) }
+        let own_trust = Store::new("admin.trustStore", config.admin_trust_store_location.clone(), None, None, None);
+        let mut members = Self::of_members(config);
+        let server_trust = own_trust.or(members.server_trust.take());
+        Settings { peers: "the admin server", auth, revocation: None, client_key: None, server_trust, ..members }
     }
 
     /// `metricsProvider.ssl.*`.
@@ -389,9 +393,14 @@ impl<'a> Settings<'a> {
 
 /// The files of all stores that a server with this configuration may load.
 pub(crate) fn server_files(config: &Config) -> Vec<PathBuf> {
-    [Settings::of_clients(config), Settings::of_members(config), Settings::of_metrics(config)]
-        .map(|one| one.files())
-        .concat()
+    [
+        Settings::of_clients(config),
+        Settings::of_members(config),
+        Settings::of_admin(config),
+        Settings::of_metrics(config),
+    ]
+    .map(|one| one.files())
+    .concat()
 }
 
 /// The algorithms, versions and trust stores that the configurations for incoming and outgoing connections share.

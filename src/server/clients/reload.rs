@@ -85,7 +85,7 @@ impl Part for ClientSettings {
             reload.report.reloaded.push(format!("the JAAS section {name}"));
         }
 
-        let policy = logins::with_super_digest(&old.policy, config);
+        let policy = logins::with_digests(&old.policy, config);
         let new_digest = policy.super_digest.as_ref().filter(|_| policy.super_digest != old.policy.super_digest);
         if new_digest.is_some_and(|id| !id.is_empty() && !policy.digest_algorithm.could_produce(id)) {
             return Err("no password matches superDigest: expected a user, a colon and a whole hash in Base64".into());

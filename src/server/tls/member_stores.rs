@@ -182,13 +182,23 @@ impl Part for MemberStores {
     }
 }
 
-/// For `oxkeeper check`: why a member that starts with the files of `config` could not connect to the running ones.
-pub(crate) fn certificate_obstacles(config: &Config) -> Vec<String> {
-    let Some(Ok(stores)) = (config.is_quorum() && config.ssl_quorum).then(|| MemberStores::new(config)) else {
-        return Vec::new();
-    };
+/// The stores that a member would start with. `None` without TLS, or if they cannot be loaded.
+fn stores_for_check(config: &Config) -> Option<MemberStores> {
+    let stores = (config.is_quorum() && config.ssl_quorum).then(|| MemberStores::new(config))?.ok()?;
     let ensemble = config.more.ensemble.clone();
     stores.follow(move || Some(ensemble.clone()));
+    Some(stores)
+}
+
+/// For `oxkeeper check`: what the other members present on their election ports.
+pub(crate) fn certificates_of_members(config: &Config) -> Vec<(i64, io::Result<trial::Presented>)> {
+    let Some(stores) = stores_for_check(config) else { return Vec::new() };
+    stores.with_each_peer(|peer| trial::certificates_of(stores.contexts().1, peer))
+}
+
+/// For `oxkeeper check`: why a member that starts with the files of `config` could not connect to the running ones.
+pub(crate) fn certificate_obstacles(config: &Config) -> Vec<String> {
+    let Some(stores) = stores_for_check(config) else { return Vec::new() };
 
     let results = stores.try_peers();
     let own = match trial::with_itself(stores.contexts()) {

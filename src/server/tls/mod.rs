@@ -14,6 +14,6 @@ pub(in crate::server) mod tests;
 pub(in crate::server) use clients::{TlsSession, accept_handshake};
 pub(in crate::server) use https::{Https, Stream};
 pub(in crate::server) use member_stores::MemberStores;
-pub(crate) use member_stores::certificate_obstacles;
+pub(crate) use member_stores::{certificate_obstacles, certificates_of_members};
 pub(in crate::server) use members::Members;
 pub(in crate::server) use stores::PortStores;

@@ -8,7 +8,7 @@ use crate::security::tls::{Accepting, Rules, check_peer, explain, server_name};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
 use std::io::{self, Read};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,20 +78,36 @@ fn hosts(member: &Member) -> Vec<String> {
     member.addresses.iter().map(|at| at.host.as_str().to_owned()).collect()
 }
 
-/// Connects to the election port of `peer`. Both certificates are checked, each by the other side.
-pub(super) fn with_peer(context: Arc<ClientConfig>, names: NameChecks, peer: &Member) -> io::Result<()> {
+/// Connects to the election port of `peer`.
+fn handshake(context: Arc<ClientConfig>, peer: &Member) -> io::Result<(TcpStream, ClientConnection)> {
     let addresses = peer.addresses.iter().flat_map(|at| look_up(at.host.as_str(), at.election_port));
     let mut socket = connect_to_any(&Vec::from_iter(addresses), TIMEOUT)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.set_nodelay(true)?;
 
-    let hosts = hosts(peer);
-    let address = socket.peer_addr()?.ip();
-    let mut tls = ClientConnection::new(context, server_name(&hosts[0], address)).map_err(refusal)?;
+    let name = server_name(peer.addresses[0].host.as_str(), socket.peer_addr()?.ip());
+    let mut tls = ClientConnection::new(context, name).map_err(refusal)?;
     while tls.is_handshaking() {
         tls.complete_io(&mut socket).map_err(explain)?;
     }
-    names.outgoing(tls.peer_certificates(), &hosts, address).map_err(refusal)?;
+    Ok((socket, tls))
+}
+
+/// The address at which a member has answered, and its certificates.
+pub(crate) type Presented = (IpAddr, Vec<CertificateDer<'static>>);
+
+pub(super) fn certificates_of(context: Arc<ClientConfig>, peer: &Member) -> io::Result<Presented> {
+    let (mut socket, mut tls) = handshake(context, peer)?;
+    let address = socket.peer_addr()?.ip().to_canonical();
+    tls.send_close_notify();
+    let _ = tls.write_tls(&mut socket);
+    Ok((address, tls.peer_certificates().unwrap_or_default().to_vec()))
+}
+
+/// Both certificates are checked, each by the other side.
+pub(super) fn with_peer(context: Arc<ClientConfig>, names: NameChecks, peer: &Member) -> io::Result<()> {
+    let (mut socket, mut tls) = handshake(context, peer)?;
+    names.outgoing(tls.peer_certificates(), &hosts(peer), socket.peer_addr()?.ip()).map_err(refusal)?;
 
     // In TLS 1.3, the peer's verdict follows the handshake: an alert, or an orderly close. It can be read even if the
     // peer has closed its socket, and the write fails.

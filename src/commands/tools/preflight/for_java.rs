@@ -6,12 +6,13 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::super::log_check::{Finding, Level};
-use super::java_gaps;
+use super::{java_gaps, java_members};
 use crate::config::{Config, Properties, text};
 use crate::disk::inventory::{Found, Inventory};
 use crate::disk::{Dirs, EpochFile, HeaderFound, RealDisk, examine_epochs, read_epoch};
 use crate::security::{jaas, session_secret};
 use crate::server::{DataSummary, StandaloneSecret};
+use crate::wire::proto::session::NO_SECRET;
 
 const NETTY: &str = "org.apache.zookeeper.server.NettyServerCnxnFactory";
 const REPAIR: &str = "Run Oxkeeper until it serves, stop it, and check again";
@@ -40,7 +41,7 @@ impl Release {
         }
     }
 
-    fn is_at_least(self, minor: u32, patch: u32) -> bool {
+    pub(super) fn is_at_least(self, minor: u32, patch: u32) -> bool {
         (self.minor, self.patch.unwrap_or(u32::MAX)) >= (minor, patch)
     }
 
@@ -53,6 +54,7 @@ impl Release {
         let mut findings = self.in_text(file, config);
         findings.extend(self.in_server_lines(config, data.map_or(config, |data| &data.config)));
         findings.extend(self.in_tls(config));
+        findings.extend(java_members::findings(self, data.map_or(config, |data| &data.config)));
         findings.extend(self.in_sasl(config));
         findings.extend(self.in_sessions(config));
         findings.extend(self.in_standalone_sessions(config, data));
@@ -158,6 +160,12 @@ impl Release {
         let remedy = "Turn the secret off on all members first, with the steps under Session passwords in \
                       docs/reference/security.md";
         let what = "ignores session.secretFile, so clients with passwords from a secret would lose their sessions";
+        if config.setup_stage == Some(1) && session_secret::load(config).is_ok_and(|it| it.0.names()[0] == NO_SECRET) {
+            let remedy = "Go back only while oxkeeper status shows no member at stage 2";
+            return Some(
+                Finding::new(Level::Fine, "at stage 1, no member issues passwords from a secret").remedy(remedy),
+            );
+        }
         let has_secret = session_secret::load(config).map_or(true, |(passwords, _)| passwords.has_secret());
         has_secret.then(|| self.error(what, remedy))
     }

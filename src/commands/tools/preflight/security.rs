@@ -7,6 +7,8 @@ use super::note;
 use crate::config::{ClientAuth, Config};
 use crate::security::jaas;
 use crate::security::tls::{SharedCa, ca_of_clients_and_members};
+use crate::server::provider_of;
+use crate::telemetry::metrics::Provider;
 
 /// The ways in which a client can get past the ACLs. `has_open_root` is `None` if the data was not loaded.
 pub(super) fn warnings(config: &Config, has_open_root: Option<bool>, has_protected_znodes: bool) -> Vec<Finding> {
@@ -149,6 +151,12 @@ pub(super) fn notes(config: &Config, replaces_java: bool) -> Vec<Finding> {
             "the client port tells oxkeeper status the server list, digests and free disk space without authentication"
                 .into(),
             "To turn that off, set statusReport.enabled=false",
+        ),
+        (
+            provider_of(config) != Provider::Prometheus
+                && ["metricsProvider.httpPort", "metricsProvider.httpsPort"].iter().any(|key| config.is_said(key)),
+            "the metrics port stays closed, because metricsProvider.className does not name the provider for Prometheus".into(),
+            "Set it to org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
         ),
         (
             config.super_digest.as_ref().is_some_and(|digest| !is_digest(digest.expose())),

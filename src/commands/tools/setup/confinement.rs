@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::bundles::{ADMINISTRATOR, CONFIG_DIR, RULES};
+use super::bundles::RULES;
 use super::description::{Description, Share};
-use super::plan::Items;
+use super::plan::{Items, is_true};
 use crate::config::ConfinementMode;
 use crate::security::auth::confinement::{Access, Rule};
 
@@ -29,7 +29,7 @@ pub(super) fn mode(settings: &Items) -> ConfinementMode {
 }
 
 pub(super) fn requires_sasl(settings: &Items) -> bool {
-    settings.get(REQUIRES_SASL).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    is_true(settings, REQUIRES_SASL)
 }
 
 /// The id of the scheme `x509` for a certificate that `setup` has issued.
@@ -39,13 +39,14 @@ pub(super) fn subject(common_name: &str) -> String {
 
 /// The rules name only certificates. A later application can have the same SASL user, but never the same subject.
 pub(super) fn rules(description: &Description) -> Result<String, String> {
-    let mut text = format!("# Written by oxkeeper setup.\nwrite / sasl:{ADMINISTRATOR}\n");
+    let mut text = format!("# Written by oxkeeper setup.\nwrite / sasl:{}\n", description.administrator());
     for (name, application) in &description.applications {
-        let identity = format!("x509:{}", subject(&application.common_name));
-        for (path, share) in [(&application.subtree, &Share::Write)].into_iter().chain(&application.shares) {
-            let access = if *share == Share::Read { Access::Read } else { Access::Write };
-            let rule = Rule::new(access, path, &identity).map_err(|why| format!("application {name}: {why}"))?;
-            text += &format!("{rule}\n");
+        for subject in application.subjects() {
+            for (path, share) in application.owned().map(|path| (path, &Share::Write)).chain(&application.shares) {
+                let access = if *share == Share::Read { Access::Read } else { Access::Write };
+                let rule = Rule::new(access, path, &format!("x509:{subject}"));
+                text += &format!("{}\n", rule.map_err(|why| format!("application {name}: {why}"))?);
+            }
         }
     }
     Ok(text)
@@ -53,20 +54,23 @@ pub(super) fn rules(description: &Description) -> Result<String, String> {
 
 /// The keys that a bundle's zoo.cfg gets on top of the directory's `settings`.
 pub(super) fn added_settings(description: &Description, settings: &Items) -> Items {
-    let mut added = BTreeMap::from([(FILE.to_owned(), format!("{CONFIG_DIR}/{RULES}"))]);
+    let mut added = BTreeMap::from([(FILE.to_owned(), description.host_file(RULES))]);
     // A directory of release 1.4.0 lacks the key, and its applications may use each other's znodes.
     if !settings.contains_key(MODE) {
         added.insert(MODE.into(), "observe".into());
     }
 
     // A member's commands would be blocked too. Without a rule, the certificate still gets at nothing.
-    let revoked = description.revoked.iter().filter(|name| !description.has_member(name));
-    let revoked = Vec::from_iter(revoked.map(|name| format!("x509:{}", subject(name))));
-    if !revoked.is_empty() {
-        let own = settings.get(BLOCKED).filter(|list| !list.is_empty()).cloned();
-        added.insert(BLOCKED.into(), Vec::from_iter(own.into_iter().chain(revoked)).join(","));
-    }
+    let revoked = description.revoked.iter().filter(|name| !description.has_member(name)).map(|name| subject(name));
+    let revoked = revoked.chain(description.revoked_subjects.iter().cloned()).map(|subject| format!("x509:{subject}"));
+    added.extend(extended(settings, BLOCKED, revoked.collect()));
     added
+}
+
+/// A key with its list and these further entries, if there are any.
+pub(super) fn extended(settings: &Items, key: &str, entries: Vec<String>) -> Option<(String, String)> {
+    let own = settings.get(key).filter(|list| !list.is_empty()).cloned();
+    (!entries.is_empty()).then(|| (key.into(), Vec::from_iter(own.into_iter().chain(entries)).join(",")))
 }
 
 /// The next step for a directory whose applications are not separated.

@@ -21,6 +21,7 @@ pub(super) struct Access {
     pub group: Option<u32>,
 }
 
+pub(super) const PUBLIC: Access = Access { mode: 0o644, group: None };
 pub(super) const PRIVATE: Access = Access { mode: 0o600, group: None };
 
 pub(super) fn failed(path: &Path, why: impl std::fmt::Display) -> Failure {

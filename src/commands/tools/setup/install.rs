@@ -2,34 +2,36 @@
 //! everything before it writes anything, and starts nothing. Must not depend on `directory`.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, openat};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::bundles::{CONFIG_DIR, COPIED, ENVIRONMENT, HOST_KEY, MANIFEST, MYID, Manifest, RULES, SUPER_AUTH, ZOO_CFG};
+use super::adoption::{CLIENT_PORT, OwnSettings};
+use super::bundles::{
+    CONFIG_DIR, COPIED, ENVIRONMENT, HOST_KEY, MANIFEST, MYID, Manifest, RULES, SESSION_SECRET, SUPER_AUTH, ZOO_CFG,
+};
 use super::confinement::{self, REQUIRES_SASL, requires_sasl};
 use super::description::check_format;
-use super::files::{self, Access, PRIVATE, checksum, failed};
-use super::plan::{self, Configuration, Differences, Items};
+use super::files::{self, Access, PRIVATE, PUBLIC, checksum, failed};
+use super::guards::{self, Demands, Members};
+use super::host_files::{create_data_dirs, data_dirs, has_data, open_installed, read_installed, write_for_server};
+use super::plan::{Configuration, Differences, Items};
 use super::{Failure, Output, certificates};
+use crate::commands::environment_file::EnvironmentFile;
 use crate::commands::installation::{SERVICE_ENVIRONMENT, is_unit_config, unit_user};
 use crate::commands::own_server::is_on_this_host;
-use crate::commands::tools::new_dirs;
 use crate::commands::tools::user::User;
-use crate::config::{ConfinementMode, sample, text};
-use crate::disk::{Dirs, RealDisk};
+use crate::config::{ConfinementMode, sample};
+use crate::security::auth::session_password::Passwords;
 
 /// Only root can write here, unlike in the directory of zoo.cfg.
 pub(super) const RECORD_DIR: &str = "/etc/oxkeeper";
 /// Lets an empty member vote at its next start.
 const MARKER: &str = "initialize";
-const PUBLIC: Access = Access { mode: 0o644, group: None };
-const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -41,13 +43,13 @@ pub(crate) struct Args {
     /// Replace files and settings of this host that conflict with the bundle. Copies stay in /etc/oxkeeper/replaced
     #[arg(long)]
     pub(super) replace: bool,
+    /// Begin a stage, or a step of a rotation, although the running members or their clients are not ready for it
+    #[arg(long)]
+    pub(super) force: bool,
     /// Print one JSON object
     #[arg(long)]
     pub(super) json: bool,
 }
-
-/// Asks the running ensemble whether all members enforce their rules. The error says why that is not certain.
-pub(crate) type Enforcement<'a> = &'a dyn Fn() -> Result<(), String>;
 
 /// Where a host has its files.
 pub(super) struct Host {
@@ -64,6 +66,9 @@ pub(super) struct Record {
     pub manifest: Manifest,
     pub settings: Items,
     variables: Items,
+    /// On an adopted host.
+    #[serde(default)]
+    own: OwnSettings,
 }
 
 struct Bundle {
@@ -80,6 +85,8 @@ struct Plan {
     kept: Vec<String>,
     /// What differs from the bundle, with the file that has it.
     conflicts: Vec<(String, PathBuf)>,
+    /// The zoo.cfg that an adoption replaces.
+    original: Option<PathBuf>,
 }
 
 #[derive(Debug, Serialize)]
@@ -90,11 +97,13 @@ pub(super) struct Report {
     pub kept: Vec<String>,
     /// `kept`, `new` or `from the leader`.
     pub data: &'static str,
+    /// The stage of an adoption that begins with this bundle.
+    pub new_stage: Option<u16>,
     pub warnings: Vec<String>,
 }
 
-pub(super) fn run(args: &Args, enforcement: Enforcement<'_>, out: &mut Output) -> Result<u8, Failure> {
-    let mut report = install(args, &Host::this()?, enforcement)?;
+pub(super) fn run(args: &Args, members: &dyn Members, out: &mut Output) -> Result<u8, Failure> {
+    let mut report = install(args, &Host::this()?, members)?;
     // A new host has no record that would show a mistake. Its name may also be assigned later, so this is no refusal.
     if report.data != "kept" && !is_on_this_host(&report.host) {
         report.warnings.push(format!(
@@ -119,6 +128,9 @@ pub(super) fn run(args: &Args, enforcement: Enforcement<'_>, out: &mut Output) -
     }
     let next = match report.data {
         "new" => "At its next start, it begins an empty tree",
+        "kept" if report.new_stage.is_some() => {
+            "It begins another stage. Once all members have their bundles, restart them in turn, and run oxkeeper setup apply"
+        }
         "kept" if report.changed.is_empty() => "Nothing has changed",
         "kept" => "Once all members have their bundles, run oxkeeper setup apply",
         _ => "It has no data, and will wait for a leader. Only a new ensemble needs --new-ensemble",
@@ -148,8 +160,25 @@ impl Host {
         Ok(Host { config_dir, record_dir: RECORD_DIR.into(), environment: SERVICE_ENVIRONMENT.into(), group })
     }
 
-    fn path(&self, name: &str) -> PathBuf {
-        if name == SUPER_AUTH { self.record_dir.join(name) } else { self.config_dir.join(name) }
+    fn path(&self, name: &str, bundle: &Bundle) -> PathBuf {
+        let prefix = bundle.record.manifest.adopted.as_ref().map_or("", |adoption| &adoption.prefix);
+        if name == SUPER_AUTH { self.record_dir.join(name) } else { self.config_dir.join(format!("{prefix}{name}")) }
+    }
+
+    /// The configuration of a member that is about to be adopted, and a record as if a bundle had installed that.
+    fn before_adoption(&self, bundle: &Bundle) -> Result<Option<(Configuration, Record)>, Failure> {
+        let Some(adoption) = &bundle.record.manifest.adopted else { return Ok(None) };
+        let files = [&adoption.source, &self.config_dir.join(ZOO_CFG)].map(|file| read_configuration(file));
+        let found = files.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let Some(present) = found.into_iter().flatten().find(|present| !is_sample(present)) else { return Ok(None) };
+
+        // The site's own password for its super user stays valid.
+        let mut manifest = Manifest { adopted: None, ..bundle.record.manifest.clone() };
+        manifest.checksums.retain(|name, _| name == SUPER_AUTH);
+
+        let (settings, variables) = (present.settings.clone(), adoption.variables.clone());
+        let record = Record { manifest, own: adoption.own_settings(&settings), settings, variables };
+        Ok(Some((present, record)))
     }
 
     fn access(&self, name: &str) -> Access {
@@ -193,6 +222,12 @@ impl Host {
     }
 }
 
+impl Record {
+    fn stage(&self) -> Option<u16> {
+        self.manifest.adopted.as_ref().map(|adoption| adoption.stage)
+    }
+}
+
 impl Bundle {
     fn read(dir: &Path) -> Result<Bundle, Failure> {
         let no_bundle =
@@ -201,23 +236,70 @@ impl Bundle {
         check_format(manifest.format).map_err(|why| failed(dir, why))?;
 
         let mut texts = BTreeMap::new();
-        let copied = COPIED.into_iter().filter(|name| *name != RULES || manifest.format > 1);
+        let copied = COPIED.into_iter().filter(|name| manifest.checksums.contains_key(*name));
         for name in copied.chain([ZOO_CFG, MYID, ENVIRONMENT]) {
             let file = dir.join(name);
             let text = files::read(&file)?.filter(|text| manifest.checksums.get(name) == Some(&checksum(text)));
             let why = "the file is missing, incomplete or edited; nothing was changed. Copy the whole bundle again";
             texts.insert(name, text.ok_or_else(|| failed(&file, why))?);
         }
-        if certificates::days_left(&texts[HOST_KEY]).is_some_and(|days| days <= 0) {
+        if texts.get(HOST_KEY).and_then(|pem| certificates::days_left(pem)).is_some_and(|days| days <= 0) {
             let why =
                 "the certificate has expired; nothing was changed. Run oxkeeper setup renew, and copy the new bundle";
             return Err(failed(&dir.join(HOST_KEY), why));
         }
 
         let configuration = Configuration::of(files::settings(&dir.join(ZOO_CFG), &texts[ZOO_CFG])?);
-        let variables = plan::variables(&texts[ENVIRONMENT]);
-        let record = Record { manifest, settings: configuration.settings.clone(), variables };
+        let variables = EnvironmentFile::parse(&texts[ENVIRONMENT]).quoted();
+        let record = Record { manifest, settings: configuration.settings.clone(), variables, own: OwnSettings::new() };
         Ok(Bundle { record, configuration, texts })
+    }
+
+    fn change_settings(&mut self, change: impl FnOnce(&mut Items)) {
+        change(&mut self.configuration.settings);
+        if self.configuration.settings != self.record.settings {
+            self.record.settings.clone_from(&self.configuration.settings);
+            self.texts.insert(ZOO_CFG, self.configuration.text());
+        }
+    }
+
+    /// An adopted host keeps the settings in which it has differed from the member that `setup adopt` has read.
+    fn localize(&mut self, last: &Record) {
+        if let Some(adoption) = self.record.manifest.adopted.clone() {
+            self.record.own.clone_from(&last.own);
+            self.change_settings(|settings| adoption.localize(settings, &last.own));
+        }
+    }
+
+    /// The stage that this bundle begins on a host with that record.
+    fn new_stage(&self, last: &Record) -> Option<u16> {
+        self.record.stage().filter(|stage| *stage != last.stage().unwrap_or(0))
+    }
+
+    /// Fails if the running members or their clients are not ready for this bundle.
+    fn check_readiness(&self, last: &Record, members: &dyn Members) -> Result<(), String> {
+        let Record { manifest, settings, .. } = &self.record;
+        let text = |name| self.texts.get(name).map_or("", String::as_str);
+
+        if manifest.is_rotating && manifest.checksums.get(SESSION_SECRET) != last.manifest.checksums.get(SESSION_SECRET)
+        {
+            guards::check_secrets(&Passwords::parse(text(SESSION_SECRET))?.names(), members)?;
+        }
+
+        let Some((adoption, stage)) = manifest.adopted.as_ref().zip(self.new_stage(last)) else { return Ok(()) };
+        guards::check_stage(last.stage().unwrap_or(0), stage, members)?;
+        if !adoption.is_finished() {
+            return Ok(());
+        }
+
+        let secure_port = settings.get("secureClientPort").and_then(|port| port.parse().ok());
+        let is_enforcing = confinement::mode(settings) == ConfinementMode::Enforce;
+        let demands = Demands {
+            only_port: secure_port.filter(|_| !settings.contains_key(CLIENT_PORT)),
+            rules: if is_enforcing { text(RULES) } else { "write / world:anyone" },
+            administrator: &adoption.administrator,
+        };
+        guards::check_clients(&demands, members)
     }
 
     /// Until all members enforce the rules, only SASL keeps out the certificates that have no rule. So the bundle gets
@@ -226,67 +308,35 @@ impl Bundle {
         &mut self,
         host: &Host,
         last: Option<&Record>,
-        enforcement: Enforcement<'_>,
+        members: &dyn Members,
     ) -> Result<Option<String>, Failure> {
         if !last.is_some_and(|last| requires_sasl(&last.settings)) || requires_sasl(&self.record.settings) {
             return Ok(None);
         }
-        let file = host.config_dir.join(ZOO_CFG);
-        let present = read_installed(&file)?.map(|text| files::settings(&file, &text)).transpose()?;
-        if present.is_some_and(|present| !requires_sasl(&Configuration::of(present).settings)) {
+        if read_configuration(&host.config_dir.join(ZOO_CFG))?.is_some_and(|present| !requires_sasl(&present.settings))
+        {
             return Ok(None);
         }
 
         let is_enforcing = confinement::mode(&self.record.settings) == ConfinementMode::Enforce;
-        let verdict = if is_enforcing { enforcement() } else { Err("the bundle does not enforce confinement".into()) };
+        let verdict =
+            if is_enforcing { members.enforcement() } else { Err("the bundle does not enforce confinement".into()) };
         let Err(why) = verdict else { return Ok(None) };
 
-        self.configuration.settings.insert(REQUIRES_SASL.into(), "true".into());
-        self.record.settings.clone_from(&self.configuration.settings);
-        self.texts.insert(ZOO_CFG, self.configuration.text());
+        self.change_settings(|settings| _ = settings.insert(REQUIRES_SASL.into(), "true".into()));
         Ok(Some(format!(
             "{REQUIRES_SASL} stays true, because {why}. Once all members enforce, install the bundle again"
         )))
     }
 }
 
-/// Opens a file in a directory that the server's user can write. A link there could lead to any file of root.
-fn open_installed(path: &Path) -> Result<Option<File>, Failure> {
-    let not_regular = || failed(path, "this is not a regular file; nothing was changed. Move it away");
-    match File::options().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path) {
-        Ok(file) if file.metadata().is_ok_and(|found| found.is_file()) => Ok(Some(file)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) if !path.is_symlink() => Err(failed(path, format!("cannot read: {error}"))),
-        _ => Err(not_regular()),
-    }
+fn read_configuration(file: &Path) -> Result<Option<Configuration>, Failure> {
+    read_installed(file)?.map(|text| files::settings(file, &text).map(Configuration::of)).transpose()
 }
 
-fn read_installed(path: &Path) -> Result<Option<String>, Failure> {
-    let Some(file) = open_installed(path)? else { return Ok(None) };
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(|error| failed(path, format!("cannot read: {error}")))?;
-    text::normalize(&bytes).map(Some).map_err(|error| failed(path, error))
-}
-
-/// The `dataDir` and the `dataLogDir` of a configuration.
-fn data_dirs(configuration: &Configuration) -> Option<(PathBuf, PathBuf)> {
-    let dir = |key: &str| configuration.settings.get(key).filter(|dir| !dir.is_empty()).map(PathBuf::from);
-    Some((dir("dataDir")?, dir("dataLogDir").or(dir("dataDir"))?))
-}
-
-fn has_data((data_dir, log_dir): &(PathBuf, PathBuf)) -> Result<bool, Failure> {
-    let dirs = Dirs::new(data_dir, Some(log_dir));
-    for dir in [&dirs.snapshots, &dirs.logs] {
-        let entries = match fs::read_dir(dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            entries => entries.map_err(|error| failed(dir, format!("cannot read: {error}")))?,
-        };
-        let mut names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
-        if names.any(|name| name.contains("snapshot.") || name.contains("log.")) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+/// Whether this is the configuration that the package installs.
+fn is_sample(present: &Configuration) -> bool {
+    files::settings(ZOO_CFG.as_ref(), &sample()).is_ok_and(|sample| Configuration::of(sample) == *present)
 }
 
 impl Plan {
@@ -304,7 +354,7 @@ impl Plan {
     fn add_files(&mut self, host: &Host, bundle: &Bundle, last: Option<&Record>) -> Result<(), Failure> {
         for name in COPIED {
             let Some(text) = bundle.texts.get(name) else { continue };
-            let file = host.path(name);
+            let file = host.path(name, bundle);
             let of_last = last.and_then(|last| last.manifest.checksums.get(name));
 
             match read_installed(&file)?.map(|present| checksum(&present)) {
@@ -322,8 +372,8 @@ impl Plan {
     }
 
     fn add_environment(&mut self, host: &Host, bundle: &Bundle, last: Option<&Record>) -> Result<(), Failure> {
-        let (text, new) = (files::read(&host.environment)?.unwrap_or_default(), &bundle.record.variables);
-        let present = plan::variables(&text);
+        let environment = EnvironmentFile::parse(&files::read(&host.environment)?.unwrap_or_default());
+        let (present, new) = (environment.quoted(), &bundle.record.variables);
 
         // The server cannot do without these variables, so a missing one is written again.
         let mut of_last = last.map(|last| last.variables.clone()).unwrap_or_default();
@@ -336,7 +386,7 @@ impl Plan {
             // The operator may have restricted the file, or made it a link.
             let file = host.environment.canonicalize().unwrap_or_else(|_| host.environment.clone());
             let access = file.metadata().map_or(PUBLIC, |it| Access { mode: it.mode() & 0o777, group: Some(it.gid()) });
-            self.writes.push((file, plan::with_variables(&text, new, &taken), access));
+            self.writes.push((file, environment.with(new, &taken), access));
         }
         Ok(())
     }
@@ -346,23 +396,21 @@ impl Plan {
         &mut self,
         host: &Host,
         bundle: &Bundle,
+        present: Option<&Configuration>,
         last: Option<&Record>,
     ) -> Result<Configuration, Failure> {
         let (file, new) = (host.config_dir.join(ZOO_CFG), &bundle.configuration);
-        let parse = |text: &str| files::settings(&file, text).map(Configuration::of);
-        let present = read_installed(&file)?.as_deref().map(parse).transpose()?;
         let mut result = new.clone();
 
-        if let Some(present) = &present {
-            let is_sample = *present == parse(&sample())?;
-            match last.filter(|_| !is_sample) {
+        if let Some(present) = present {
+            match last.filter(|_| !is_sample(present)) {
                 Some(last) => {
                     let differences = Differences::of(&present.settings, &last.settings, &new.settings);
                     self.note(&differences, &file);
                     result.settings = present.settings.clone();
                     result.take(new, differences.taken());
                 }
-                None if is_sample || present.settings == new.settings => {}
+                None if is_sample(present) || present.settings == new.settings => {}
                 None => self.conflict(&file),
             }
 
@@ -380,7 +428,7 @@ impl Plan {
             }
         }
 
-        if present.as_ref() != Some(&result) {
+        if read_configuration(&file)?.as_ref() != Some(&result) {
             let text = if result == *new { bundle.texts[ZOO_CFG].clone() } else { result.text() };
             self.writes.push((file, text, host.access(ZOO_CFG)));
         }
@@ -395,7 +443,8 @@ impl Plan {
             let advice = match is_foreign {
                 true => {
                     "This member has data, and was set up without a bundle. With other CAs or secrets it cannot rejoin its \
-                     ensemble. Add --replace only if all members are stopped, and each gets its bundle"
+                     ensemble, so use oxkeeper setup adopt. Add --replace only if all members are stopped, and each gets its \
+                     bundle"
                 }
                 false => "Make the same changes in the setup directory, or add --replace to take the bundle's",
             };
@@ -405,7 +454,7 @@ impl Plan {
             )));
         }
 
-        for (_, file) in &self.conflicts {
+        for file in self.conflicts.iter().map(|(_, file)| file).chain(&self.original) {
             let text = if *file == host.environment { files::read(file)? } else { read_installed(file)? };
             let (text, name) = (text.unwrap_or_default(), file.file_name().unwrap_or_default().to_string_lossy());
             files::write(&host.record_dir.join(format!("replaced/{name}.{}", &checksum(&text)[..8])), &text, PRIVATE)?;
@@ -414,16 +463,50 @@ impl Plan {
     }
 }
 
-pub(super) fn install(args: &Args, host: &Host, enforcement: Enforcement<'_>) -> Result<Report, Failure> {
+/// Checks the bundle against the host and the running members, and plans the writes.
+fn prepare(args: &Args, host: &Host, bundle: &mut Bundle, members: &dyn Members) -> Result<Prepared, Failure> {
+    if args.new_ensemble && bundle.record.manifest.adopted.is_some() {
+        return Err(Failure::new("an adopted ensemble has its tree already; nothing was changed. Omit --new-ensemble"));
+    }
+
+    let zoo_cfg = host.config_dir.join(ZOO_CFG);
+    let (mut plan, mut present) = (Plan::default(), read_configuration(&zoo_cfg)?);
+    let mut last = host.last(&bundle.record.manifest, args.replace)?;
+    if last.is_none()
+        && let Some((original, record)) = host.before_adoption(bundle)?
+    {
+        plan.original = present.replace(original).map(|_| zoo_cfg);
+        last = Some(record);
+    }
+
+    last.iter().for_each(|last| bundle.localize(last));
+    if let Some(last) = last.as_ref().filter(|_| !args.force) {
+        let refusal =
+            |why| Failure::new(format!("nothing was changed, because {why}. To install it anyway, add --force"));
+        bundle.check_readiness(last, members).map_err(refusal)?;
+    }
+    let postponed = bundle.keep_sasl_required(host, last.as_ref(), members)?;
+
+    plan.add_files(host, bundle, last.as_ref())?;
+    plan.add_environment(host, bundle, last.as_ref())?;
+    let configuration = plan.add_configuration(host, bundle, present.as_ref(), last.as_ref())?;
+    Ok(Prepared { plan, configuration, last, postponed })
+}
+
+struct Prepared {
+    plan: Plan,
+    /// What the host will have.
+    configuration: Configuration,
+    last: Option<Record>,
+    /// A warning about a change that must wait.
+    postponed: Option<String>,
+}
+
+pub(super) fn install(args: &Args, host: &Host, members: &dyn Members) -> Result<Report, Failure> {
     let mut bundle = Bundle::read(&args.bundle)?;
     let _lock = files::lock(&host.config_dir)?;
-    let last = host.last(&bundle.record.manifest, args.replace)?;
-    let postponed = bundle.keep_sasl_required(host, last.as_ref(), enforcement)?;
-
-    let mut plan = Plan::default();
-    plan.add_files(host, &bundle, last.as_ref())?;
-    plan.add_environment(host, &bundle, last.as_ref())?;
-    let configuration = plan.add_configuration(host, &bundle, last.as_ref())?;
+    let Prepared { mut plan, configuration, last, postponed } = prepare(args, host, &mut bundle, members)?;
+    let new_stage = last.as_ref().and_then(|last| bundle.new_stage(last));
 
     let zoo_cfg = host.config_dir.join(ZOO_CFG);
     let dirs = data_dirs(&configuration).ok_or_else(|| failed(&zoo_cfg, "dataDir is not set"))?;
@@ -463,7 +546,7 @@ pub(super) fn install(args: &Args, host: &Host, enforcement: Enforcement<'_>) ->
         files::write(file, text, *access)?;
         changed.push(file.display().to_string());
     }
-    restore_access(host)?;
+    restore_access(host, &bundle)?;
 
     if !holds_data {
         let is_from_bundle = Some(&dirs) == data_dirs(&bundle.configuration).as_ref();
@@ -490,13 +573,21 @@ pub(super) fn install(args: &Args, host: &Host, enforcement: Enforcement<'_>) ->
         format!("an earlier --new-ensemble still applies. If the ensemble is not new, delete {}", marker.display())
     });
     let warnings = Vec::from_iter(founding.into_iter().chain(postponed));
-    Ok(Report { host: bundle.record.manifest.host.clone(), id: id.into(), changed, kept: plan.kept, data, warnings })
+    Ok(Report {
+        host: bundle.record.manifest.host.clone(),
+        id: id.into(),
+        changed,
+        kept: plan.kept,
+        data,
+        new_stage,
+        warnings,
+    })
 }
 
 /// Corrects the permissions of files that another tool has copied, or that the host has changed.
-fn restore_access(host: &Host) -> Result<(), Failure> {
-    for name in COPIED {
-        let path = host.path(name);
+fn restore_access(host: &Host, bundle: &Bundle) -> Result<(), Failure> {
+    for name in COPIED.into_iter().filter(|name| bundle.texts.contains_key(name)) {
+        let path = host.path(name, bundle);
         let Some(file) = open_installed(&path)? else { continue };
 
         // A second name of the file could be one that the server's user must not read.
@@ -507,32 +598,4 @@ fn restore_access(host: &Host) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-fn create_data_dirs(
-    (data_dir, log_dir): &(PathBuf, PathBuf),
-    zoo_cfg: &Path,
-    is_from_bundle: bool,
-) -> Result<(), Failure> {
-    let dirs = Dirs::new(data_dir, Some(log_dir));
-    new_dirs::create(data_dir, log_dir, Some(zoo_cfg), (!is_from_bundle).then_some(zoo_cfg))?;
-    dirs.open(&RealDisk, true)?;
-    dirs.sync_parents();
-    Ok(())
-}
-
-/// Writes a file into the data directory, for the owner of that directory.
-fn write_for_server(path: &Path, text: &str, data_dir: &Path) -> Result<(), Failure> {
-    files::write(path, text, PUBLIC)?;
-    // The file is readable without that, and some file systems have no owners.
-    let _ = give_to_owner(data_dir, path.file_name().unwrap_or_default().as_ref());
-    Ok(())
-}
-
-/// The directory stays open meanwhile, so that the server's user cannot redirect the path to obtain a file elsewhere.
-fn give_to_owner(dir: &Path, name: &Path) -> std::io::Result<()> {
-    let dir = File::open(dir)?;
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let (file, like) = (File::from(openat(&dir, name, flags, Mode::empty())?), dir.metadata()?);
-    if file.metadata()?.nlink() == 1 { fchown(&file, Some(like.uid()), Some(like.gid())) } else { Ok(()) }
 }

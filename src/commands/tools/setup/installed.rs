@@ -1,23 +1,29 @@
 //! What the bundle on this host says about the applications, for the commands that act on the running ensemble.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use super::Failure;
-use super::bundles::MANIFEST;
+use super::bundles::{ADMINISTRATOR, MANIFEST};
 use super::confinement;
 use super::description::Share;
 use super::files::{self, failed};
 use super::install::{RECORD_DIR, Record};
-use crate::config::ConfinementMode;
+use crate::config::{ClientAddress, ConfinementMode, Member};
 
 pub(crate) struct Installed {
     pub mode: ConfinementMode,
     /// The bundle is of release 1.4.0, so its mode is no choice of the operator.
     pub predates_confinement: bool,
     pub tenants: Vec<Tenant>,
+    /// The SASL user that owns the root.
+    pub administrator: String,
+    /// `None` unless the ensemble was adopted.
+    pub stage: Option<u16>,
+    /// The plaintext client address that the line of an adopted member is to have, by id.
+    pub client_addresses: BTreeMap<i64, Option<ClientAddress>>,
 }
 
 /// An application, as the members know it.
@@ -27,6 +33,7 @@ pub(crate) struct Tenant {
     /// The subject of its certificate.
     pub subject: String,
     pub subtree: String,
+    pub own_znodes: BTreeSet<String>,
     pub shares: BTreeMap<String, Share>,
 }
 
@@ -43,12 +50,26 @@ impl Installed {
 
         let tenant = |(name, subtree): (&String, &String)| Tenant {
             name: name.clone(),
-            subject: confinement::subject(manifest.common_names.get(name).unwrap_or(name)),
+            subject: manifest.subjects.get(name).cloned().unwrap_or_else(|| confinement::subject(name)),
+            own_znodes: manifest.own_znodes.get(name).cloned().unwrap_or_default(),
             subtree: subtree.clone(),
             shares: manifest.shares.get(name).cloned().unwrap_or_default(),
         };
         let tenants = manifest.subtrees.iter().map(tenant).collect();
-        Ok(Installed { mode: confinement::mode(&settings), predates_confinement: manifest.format == 1, tenants })
+
+        let adopted = manifest.adopted.as_ref();
+        let is_closed = adopted.is_some_and(|it| it.closes_lines(&settings));
+        let client_address = |(id, line): (&u8, &String)| {
+            Some(((*id).into(), Member::parse((*id).into(), line).ok()?.client.filter(|_| !is_closed)))
+        };
+        Ok(Installed {
+            mode: confinement::mode(&settings),
+            predates_confinement: manifest.format == 1,
+            tenants,
+            administrator: adopted.map_or(ADMINISTRATOR, |it| &it.administrator).into(),
+            stage: adopted.map(|it| it.stage),
+            client_addresses: adopted.iter().flat_map(|it| &it.open_lines).filter_map(client_address).collect(),
+        })
     }
 
     /// Whether this host has a bundle, even if the caller cannot read it.

@@ -42,6 +42,10 @@ impl Differences {
     }
 }
 
+pub(super) fn is_true(settings: &Items, key: &str) -> bool {
+    settings.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
 /// Whether a key of zoo.cfg belongs to the server list.
 pub(super) fn is_membership(key: &str) -> bool {
     Ensemble::owns(key) || key == "dynamicConfigFile" || key == "peerType"
@@ -81,39 +85,14 @@ impl Configuration {
     }
 }
 
-fn assignment(line: &str) -> Option<(&str, &str)> {
-    let (name, value) = line.split_once('=')?;
-    Some((name.trim(), value.trim())).filter(|(name, _)| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
-}
-
-/// The variables of an environment file, with their quotes.
-pub(super) fn variables(text: &str) -> Items {
-    text.lines().filter_map(assignment).map(|(name, value)| (name.into(), value.into())).collect()
-}
-
-/// An environment file in which the named variables have the values of `new`. All other lines stay.
-pub(super) fn with_variables(text: &str, new: &Items, names: &[&String]) -> String {
-    let mut result = String::new();
-    let mut is_dropping = false;
-    for line in text.lines() {
-        is_dropping |= assignment(line).is_some_and(|(name, _)| names.iter().any(|taken| *taken == name));
-        if !is_dropping {
-            result.extend([line, "\n"]);
-        }
-        is_dropping &= line.ends_with('\\');
-    }
-
-    result.extend(names.iter().filter_map(|name| Some(format!("{name}={}\n", new.get(*name)?))));
-    result
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::environment_file::EnvironmentFile;
 
     #[test]
     fn the_side_that_has_changed_wins() {
-        let items = |text: &str| variables(&text.replace(' ', "\n"));
+        let items = |text: &str| EnvironmentFile::parse(&text.replace(' ', "\n")).quoted();
         let host = items("same=2 updated=1 dropped=1 edited=2 both=2 own=1 taken=2");
         let last = items("same=1 updated=1 dropped=1 edited=1 both=1 deleted=1");
         let new = items("same=2 updated=2 added=1 edited=1 both=3 deleted=1 taken=1");
@@ -122,11 +101,5 @@ mod tests {
         assert_eq!(found.updated, ["added", "dropped", "updated"]);
         assert_eq!(found.kept, ["deleted", "edited"]);
         assert_eq!(found.conflicts, ["both", "taken"]);
-    }
-
-    #[test]
-    fn other_lines_of_the_environment_stay() {
-        let (text, new) = ("#A=0\nA=\"1 \\\n  2\"\nB=3", variables("A='4'\nC=5"));
-        assert_eq!(with_variables(text, &new, &Vec::from_iter(new.keys())), "#A=0\nB=3\nA='4'\nC=5\n");
     }
 }

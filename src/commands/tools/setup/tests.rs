@@ -1,3 +1,7 @@
+mod adopted;
+mod outside_ca;
+
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -8,15 +12,44 @@ use tempfile::TempDir;
 
 use super::install::{Host, Report};
 use super::*;
+use crate::survey::{SecretsReport, Session};
 
 const HOSTS: [&str; 3] = ["zk1", "zk2.example.com", "fd00::3"];
 
-/// A setup directory, and one host.
-struct Site(TempDir);
+/// What the running members answer.
+#[derive(Clone, Default)]
+struct Running {
+    all_enforce: bool,
+    stages: Vec<Option<u16>>,
+    secrets: Vec<SecretsReport>,
+    sessions: Vec<Session>,
+    observed: Vec<String>,
+}
+
+impl Members for Running {
+    fn enforcement(&self) -> Result<(), String> {
+        if self.all_enforce { Ok(()) } else { Err("server.3 observes".into()) }
+    }
+
+    fn stages(&self) -> Result<BTreeMap<i64, Option<u16>>, String> {
+        Ok((1..).zip(self.stages.clone()).collect())
+    }
+
+    fn secrets(&self) -> Result<BTreeMap<i64, SecretsReport>, String> {
+        Ok((1..).zip(self.secrets.clone()).collect())
+    }
+
+    fn clients(&self) -> Result<(Vec<Session>, Vec<String>), String> {
+        Ok((self.sessions.clone(), self.observed.clone()))
+    }
+}
+
+/// A setup directory, one host, and the running members.
+struct Site(TempDir, RefCell<Running>);
 
 impl Site {
     fn new() -> Site {
-        let site = Site(tempfile::tempdir().unwrap());
+        let site = Site(tempfile::tempdir().unwrap(), RefCell::default());
         Directory::create(&site.path("ensemble"), &HOSTS.map(String::from)).unwrap().publish().unwrap();
         site.edit("ensemble/zoo.cfg", "/var/lib/zookeeper", site.path("host/data").to_str().unwrap());
         site.refresh().unwrap();
@@ -88,12 +121,13 @@ impl Site {
             environment: self.path("host/default"),
             group: rustix::process::getegid().as_raw(),
         };
-        let (new_ensemble, replace) = (flags.contains("--new-ensemble"), flags.contains("--replace"));
-        let enforcement = || if flags.contains("--all-enforce") { Ok(()) } else { Err("server.3 observes".into()) };
+        let [new_ensemble, replace, force] =
+            ["--new-ensemble", "--replace", "--force"].map(|flag| flags.contains(flag));
+        let members = Running { all_enforce: flags.contains("--all-enforce"), ..self.1.borrow().clone() };
         install::install(
-            &install::Args { bundle: self.path(bundle), new_ensemble, replace, json: false },
+            &install::Args { bundle: self.path(bundle), new_ensemble, replace, force, json: false },
             &host,
-            &enforcement,
+            &members,
         )
     }
 
@@ -248,6 +282,7 @@ fn a_mistyped_setting_reaches_no_bundle() {
         ("syncLimit=5", "syncLimit=5\nrequestRate.prefixes=app", "requestRate.prefixes"),
         ("syncLimit=5", "syncLimit=5\njute.maxbuffer=4000000", "-Djute.maxbuffer=4000000"),
         ("syncLimit=5", "syncLimit=5\nmetricsProvider.ssl.need.client.aut=false", "did you mean"),
+        ("syncLimit=5", "syncLimit=5\ndataLogDir=/ssd/log  # fast disk", "after # is part of the value"),
         ("syncLimit=5", "syncLimit=5\ngroup.1=1:2:3", "setup defines the membership"),
     ] {
         site.write("ensemble/zoo.cfg", &settings.replace(right, wrong));
@@ -568,4 +603,83 @@ fn a_host_requires_sasl_until_its_bundle_and_all_members_enforce() {
     // The host's own requirement is no bundle's to drop.
     site.write("host/etc/zoo.cfg", &format!("{}{KEY}=true\n", site.read("host/etc/zoo.cfg")));
     assert!(site.install("").warnings.is_empty() && site.install("--all-enforce").changed.is_empty());
+}
+
+#[test]
+fn an_applications_variables_suit_a_unit() {
+    let site = Site::new();
+    site.application("app").unwrap();
+
+    let file =
+        crate::commands::environment_file::EnvironmentFile::parse(&site.read("ensemble/applications/app/client.env"));
+    assert_eq!(Vec::from_iter(file.quoted().into_keys()), ["CLIENT_JVMFLAGS", "OXKEEPER_SERVER"]);
+    assert!(file.mistakes().is_empty());
+}
+
+#[test]
+fn kafka_without_a_chroot_gets_its_znodes_and_no_others() {
+    let site = Site::new();
+    site.application("kafka --kafka-without-chroot --own /manager").unwrap();
+
+    let has = |path: &str| site.rules().contains(&format!("write {path} x509:CN=kafka"));
+    assert_eq!(["/brokers", "/controller", "/manager", "/kafka", "/"].map(has), [true, true, true, false, false]);
+    assert!(site.application("config").unwrap_err().text.contains("the subtree of kafka"));
+    assert!(site.application("other --own /admin/x").unwrap_err().text.contains("the subtree of kafka"));
+}
+
+#[test]
+fn people_get_digest_logins_and_no_way_into_the_quorum() {
+    let site = Site::new();
+    site.change(|it| it.description.add_person("alice", false).unwrap()).unwrap();
+    site.change(|it| it.description.add_person("bob", true).unwrap()).unwrap();
+    let digest = |name: &str| {
+        crate::security::auth::Algorithm::default().identity(site.read(&format!("ensemble/people/{name}/login")).trim())
+    };
+
+    assert_eq!(site.values(BUNDLE_CFG, "operatorDigests"), [digest("alice")]);
+    assert_eq!(site.values(BUNDLE_CFG, "readerDigests"), [digest("bob")]);
+    assert_eq!(site.rules()[1..], [format!("read / digest:{}", digest("bob"))]);
+    let trusts =
+        |file: &str| site.read(&format!("ensemble/hosts/zk1/{file}")).contains(&site.read("ensemble/ca/people.pem"));
+    assert_eq!(["admin-ca.pem", "client-port-ca.pem", "members-ca.pem"].map(trusts), [true, true, false]);
+    assert!(site.application("bob").unwrap_err().text.contains("a person's login"));
+
+    let listed = listing::rows(&Directory::open(&site.path("ensemble")).unwrap()).unwrap();
+    let people = listed.iter().filter(|row| row.kind == "person").map(|row| (&*row.name, &*row.detail, row.days_left));
+    assert_eq!(Vec::from_iter(people), [("alice", "operator", 365), ("bob", "reader", 365)]);
+
+    site.change(|it| assert!(it.description.remove_person("bob"))).unwrap();
+    assert!(
+        site.values(BUNDLE_CFG, "readerDigests").is_empty() && !site.path("ensemble/secrets/bob.password").exists()
+    );
+    assert_eq!(site.values(BUNDLE_CFG, "blockedClients"), ["x509:CN=bob"]);
+}
+
+#[test]
+fn a_host_refuses_a_step_of_a_rotation_that_would_end_sessions() {
+    let site = Site::new();
+    let rotate = |step| site.change(|it| drop(it.rotate(step).unwrap())).unwrap();
+    let run_installed = || {
+        let names = crate::security::auth::session_password::Passwords::parse(&site.read("host/etc/session.secret"));
+        site.1.borrow_mut().secrets =
+            vec![SecretsReport { accepted: names.unwrap().names(), ..SecretsReport::default() }];
+    };
+    site.install("");
+    run_installed();
+
+    rotate(1);
+    site.install("");
+    rotate(2);
+    site.assert_refused("ensemble/hosts/zk1", "", "does not accept the new session secret");
+    run_installed();
+    site.install("");
+    run_installed();
+
+    let old = site.1.borrow().secrets[0].accepted[1].clone();
+    site.1.borrow_mut().secrets[0].still_held.insert(old, 1);
+    rotate(3);
+    site.assert_refused("ensemble/hosts/zk1", "", "has clients with such passwords");
+    run_installed();
+    site.install("");
+    assert_eq!(site.read("host/etc/session.secret").lines().count(), 1);
 }

@@ -180,6 +180,7 @@ impl CommandRunner {
             budgets_reached: driver.budget.shortages().map(|shortage| shortage.key().into()).collect(),
             warnings: self.warnings(own_connections),
             has_quorum_tls: driver.live.config().ssl_quorum,
+            setup_stage: driver.live.config().setup_stage,
             refuses_clients: !driver.serves_clients(),
             session_secrets: driver.session_secrets.report(),
             confinement: driver.confinement.report(),

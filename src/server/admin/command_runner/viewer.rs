@@ -79,6 +79,11 @@ impl Viewer {
         self.confined.as_ref().is_none_or(|confined| confined.admits(Access::Read, path))
     }
 
+    /// Whether the caller has a login of `readerDigests`.
+    pub(crate) fn is_reader(&self) -> bool {
+        crate::security::auth::is_reader(&self.identities)
+    }
+
     fn sees_all_subtrees(&self) -> bool {
         self.confined.as_ref().is_none_or(|confined| confined.may_list("/"))
     }
@@ -132,8 +137,8 @@ impl Viewer {
     /// Replaces the path prefixes and user names that this caller may not see.
     pub(super) fn redact(&self, tree_lock: &TreeLock, talkers: &mut Summary) {
         let root = acl_of(tree_lock, "/").flatten();
-        if self.is_admitted() && self.sees_all_subtrees() && self.is_administrator(root.as_deref().unwrap_or_default())
-        {
+        let sees_names = self.is_reader() || self.is_administrator(root.as_deref().unwrap_or_default());
+        if self.is_admitted() && self.sees_all_subtrees() && sees_names {
             return;
         }
 

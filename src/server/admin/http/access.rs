@@ -45,8 +45,9 @@ pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
     identities.extend(peer(shared, request).map(auth::ip_identity).filter(|own| !identities.contains(own)));
     let moved_to = running.and_then(|running| running.runner.moved_to());
     let mut may_connect = shared.settings.page_access.include(request, moved_to);
-    // HTTP has no SASL. A caller that may download the snapshot counts as logged in.
-    if running.is_some_and(|it| needs_login(shared, it, request) && permission(shared, it, request).is_ok()) {
+    // HTTP has no SASL. A caller that may download the snapshot counts as logged in, and so does a reader.
+    let is_logged_in = |it: &Running| needs_login(shared, it, request) && permission(shared, it, request).is_ok();
+    if running.is_some_and(is_logged_in) || auth::is_reader(&identities) {
         (policy, may_connect) = (Arc::new(Policy { enforced_schemes: None, ..Policy::clone(&policy) }), true);
     }
     may_connect &= !may_be_dns_rebinding(request);

@@ -182,7 +182,7 @@ async fn fields(
     }
     let effect = command.effect_of_query(serving, parameters);
     if let Ok(Some(_)) = effect {
-        if viewer.is_untrusted {
+        if viewer.is_untrusted || viewer.is_reader() {
             return document(StatusCode::FORBIDDEN, &json::refusal(command.name, OPERATORS_ONLY));
         }
         viewer.log_change(command.name, None);

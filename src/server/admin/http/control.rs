@@ -68,6 +68,9 @@ pub(super) static COMMANDS: [Command; 8] = [
     Command { name: "member_report", is_change: false, parse: |_| Ok(Action::Report) },
 ];
 
+/// `member_report` is not among them, because its refusals have the hashes of passwords.
+const FOR_READERS: [&str; 2] = ["sessions", "session_owner"];
+
 fn reload(given: &mut Parameters) -> Result<Action, String> {
     Ok(Action::Reload(ReloadMode { is_forced: given.flag("force")?, is_dry_run: given.flag("dry_run")? }))
 }
@@ -115,7 +118,8 @@ pub(super) async fn run(shared: &Shared, command: &'static Command, post: bool, 
         Ok(running) => running,
         Err(why) => return refuse(StatusCode::SERVICE_UNAVAILABLE, why),
     };
-    if let Err((status, why)) = authorize(shared, running, command.name, &request) {
+    let is_for_reader = FOR_READERS.contains(&command.name) && viewer(shared, &request).is_reader();
+    if !is_for_reader && let Err((status, why)) = authorize(shared, running, command.name, &request) {
         return refuse(status, why);
     }
     if post != command.is_change {

@@ -213,7 +213,7 @@ impl Shared {
     }
 
     fn policy(&self) -> Arc<Policy> {
-        logins::with_super_digest(&self.settings.policy, &self.config())
+        logins::with_digests(&self.settings.policy, &self.config())
     }
 
     /// For `system_properties`.

@@ -1,5 +1,5 @@
 //! What an untrusted caller gets from the admin port: nothing that the ACLs or the client port would refuse it. Such a
-//! caller is neither an administrator nor on a member's host. Must not grant a right; `access` decides who may call at all.
+//! caller is no administrator, no reader, and not on a member's host. Must not grant a right; `access` decides who may call at all.
 
 use super::super::command_runner::Viewer;
 use super::access::{is_named, is_operator, reaches_plain_port, root_acl, viewer};
@@ -21,7 +21,7 @@ const HAS_SESSIONS: &str = "Not authorized: a restore would end the sessions of 
 /// The caller, and whether it is untrusted. It may wait for the core.
 pub(super) fn visitor(shared: &Shared, request: &Request) -> Viewer {
     let viewer = viewer(shared, request);
-    if is_operator(shared, &viewer, request) {
+    if is_operator(shared, &viewer, request) || viewer.is_reader() {
         return viewer;
     }
 
@@ -57,7 +57,8 @@ impl Transfer {
 
         let reaches_port = reaches_plain_port(shared, running, request) || running.runner.has_secure_port();
         let may_connect = reaches_port && !running.runner.is_blocked(&visitor);
-        Transfer { work, untrusted: (visitor.is_untrusted && !is_listed).then_some(visitor), may_connect }
+        let is_untrusted = !is_operator(shared, &visitor, request);
+        Transfer { work, untrusted: (is_untrusted && !is_listed).then_some(visitor), may_connect }
     }
 
     pub(super) fn check(&self, running: &Running) -> Result<(), &'static str> {

@@ -145,6 +145,35 @@ async fn open_sessions(fixture: &Fixture) -> Vec<(&'static str, Client)> {
     sessions
 }
 
+#[test]
+fn a_reader_sees_protected_znodes_and_sessions_and_changes_nothing() {
+    let digest = |login| crate::security::auth::Algorithm::default().identity(login);
+    let fixture = start(&format!("readerDigests=a:b, {}\noperatorDigests={}", digest("bob:pw"), digest("alice:pw")));
+    let router = routes_of(&fixture);
+    let [reader, impostor, operator] =
+        ["digest bob:pw", "digest bob:wrong", "digest alice:pw"].map(|login| [ELSEWHERE, HERE, login, ""]);
+
+    fixture.client(async |client| {
+        let _sessions = open_sessions(&fixture).await;
+        for (caller, may_read) in [(reader, true), (impostor, false)] {
+            let (_, node) = call(&router, caller, "GET", "/api/node?path=/app/lock").await;
+            assert_eq!(node.contains("\"owner\":\"0x"), may_read, "{node}");
+            assert_eq!(passes(&router, caller, "GET", "sessions").await, may_read);
+        }
+
+        let changes = ROUTES[3].2.split_whitespace().map(|route| ("POST", route));
+        let others = RESETS.split_whitespace().chain(["snapshot", "member_report"]).map(|route| ("GET", route));
+        for (method, route) in changes.chain(others) {
+            assert!(!passes(&router, reader, method, route).await, "{route}");
+        }
+        assert!(passes(&router, operator, "GET", "member_report").await);
+
+        client.add_auth("digest", b"bob:pw").await.unwrap();
+        assert!(client.get_data("/app/lock", false).await.is_ok());
+        assert!(client.set_data("/app/lock", b"", -1).await.is_err());
+    });
+}
+
 fn check(lines: &str, root: Option<i32>, caller: Caller, level: u8) {
     // The keys that disable a command apply after the authorization.
     let fixture =
