@@ -408,7 +408,8 @@ super::accepted_table::with_further_keys! {
          which the ACL of / grants ADMIN. Without it, that applies only to callers that are not on a member's host. \
          While / has its open ACL, any client can add itself to it.";
     setup_stage: Option<u16> = Key::prop("setup.stage", Int, "", Now),
-        "Written by oxkeeper setup for an adopted ensemble. The status report has it, so that no member skips a stage.";
+        "Written by oxkeeper setup for an adopted ensemble. The status report has it, so that no member skips a stage. \
+         With it, a reconfig that takes the client address out of the server's line closes that port.";
     status_report_enabled: bool = Key::prop("statusReport.enabled", Truth, "true", Now),
         "Serve the status report on the client port, without authentication. It gives oxkeeper status and the web \
          page the server list, digests and free disk space. If clients must authenticate, the report omits these \

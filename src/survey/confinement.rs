@@ -89,12 +89,12 @@ impl Status {
         let open = self.ids(|member| member.has_mode(ConfinementMode::Enforce) && has_open_sessions(member));
 
         let way_round = "a client can get round confinement through";
+        let until = match self.is_being_adopted() {
+            true => ", and refuses nothing before stage 3",
+            false => ", and refuses nothing; to finish, set confinement.mode=enforce",
+        };
         let warnings = [
-            (
-                observing,
-                "confinement only observes on",
-                ", and refuses nothing; to finish, set confinement.mode=enforce",
-            ),
+            (observing, "confinement only observes on", until),
             (java, way_round, ": Apache ZooKeeper confines no client"),
             (off, way_round, ": confinement.mode is off there, or the release is older than 2.0"),
             (unknown, "the confinement of", " is not known"),

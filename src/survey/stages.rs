@@ -16,13 +16,17 @@ impl Status {
             .collect()
     }
 
+    pub(super) fn is_being_adopted(&self) -> bool {
+        self.stages().into_values().flatten().any(|stage| (1..LAST_STAGE).contains(&stage))
+    }
+
     pub(super) fn with_stages_compared(mut self) -> Status {
         let mut groups = BTreeMap::<u16, Vec<i64>>::new();
         for (id, stage) in self.stages() {
             stage.into_iter().for_each(|stage| groups.entry(stage).or_default().push(id));
         }
 
-        if groups.len() > 1 || groups.keys().any(|stage| (1..LAST_STAGE).contains(stage)) {
+        if groups.len() > 1 || self.is_being_adopted() {
             let parts = Vec::from_iter(groups.iter().map(|(stage, ids)| format!("{} at stage {stage}", servers(ids))));
             self.warnings
                 .push(format!("oxkeeper setup has not finished its {LAST_STAGE} stages: {}", parts.join("; ")));

@@ -137,6 +137,37 @@ pub(super) async fn open_ancestors(client: &Client, installed: &Installed) -> Re
     Ok(opened)
 }
 
+/// Gives an application's new subject what the ACLs of its znodes give to its former ones. A top znode is changed last, and so
+/// shows that its subtree is done.
+async fn follow_subject(client: &Client, tenant: &Tenant) -> Result<(), Failed> {
+    let extended = |entries: &[Acl]| {
+        let is_former = |it: &&Acl| it.id.scheme == "x509" && tenant.former_subjects.iter().any(|old| *old == it.id.id);
+        let permissions = entries.iter().filter(is_former).fold(0, |all, entry| all | entry.perms);
+        with(entries, &[Acl::new(permissions, "x509", tenant.subject.as_str())])
+    };
+
+    for top in [&tenant.subtree].into_iter().chain(&tenant.own_znodes).filter(|_| !tenant.former_subjects.is_empty()) {
+        let is_done = |(entries, _): (Vec<Acl>, _)| entries.iter().any(|entry| entry.id.id == tenant.subject);
+        if client.acl(top).await.is_ok_and(is_done) {
+            continue;
+        }
+
+        let mut pending = vec![top.clone()];
+        while let Some(parent) = pending.pop() {
+            let names = match client.children(&parent, false).await {
+                Err(error) if error.code() == Some(ErrorCode::NO_NODE) => continue,
+                listed => listed.map_err(at(&parent))?.0,
+            };
+            for path in names.iter().map(|name| format!("{parent}/{name}")) {
+                amend(client, &path, extended).await?;
+                pending.push(path);
+            }
+        }
+        amend(client, top, extended).await?;
+    }
+    Ok(())
+}
+
 fn parent_of(path: &str) -> &str {
     &path[..path.rfind('/').unwrap_or(0).max(1)]
 }
@@ -171,6 +202,8 @@ impl Changes {
             self.created.push(subtree.clone());
             return Ok(());
         }
+
+        follow_subject(client, tenant).await?;
 
         let mut is_reserved = false;
         let with_certificate = |entries: &[Acl]| {

@@ -20,7 +20,8 @@ use crate::wire::proto::ErrorCode;
 
 /// How long to wait for the remaining members once there is a quorum. They may have been started a moment ago.
 const START_GRACE: Duration = Duration::from_secs(10);
-const TREE_TIMEOUT: Duration = Duration::from_secs(60);
+/// It may have to visit every znode of an application.
+const TREE_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -70,6 +71,10 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
         if is_finished && installed.mode == ConfinementMode::Enforce {
             open_ancestors(target, &installed, &mut changes)?;
         }
+
+        let has_finished = installed.stage.is_some() && changes.protected.iter().any(|path| path == "/");
+        let next =
+            next.or(has_finished.then(|| format!("the members run stage {LAST_STAGE}, which ends the adoption")));
 
         let Changes { protected, created, granted, opened, closed, warnings } = &changes;
         let done =

@@ -49,7 +49,7 @@ pub(super) fn all_enforce(status: &Status) -> Result<(), String> {
 
 pub(crate) struct OwnEnsemble;
 
-/// It prefers the plaintext port, which all members have during an adoption.
+/// At the first stage of an adoption, this asks on the plaintext port, because not all members have another.
 fn own_status() -> Result<Status, String> {
     target_of(&ConnectArgs::default())?.status().map_err(|failure| failure.text)
 }

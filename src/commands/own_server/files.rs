@@ -20,6 +20,8 @@ pub(super) struct Installed {
     pub secure: Option<ClientAddress>,
     /// The plaintext port takes TLS too.
     pub has_port_unification: bool,
+    /// `setup.stage` shows that all members have a secure port.
+    pub is_past_first_stage: bool,
     /// Empty for a standalone server.
     pub ensemble: Ensemble,
     /// Why the server lines of a secured ensemble cannot be read.
@@ -66,6 +68,7 @@ impl Installed {
             plain,
             secure,
             has_port_unification,
+            is_past_first_stage: settings.get("setup.stage").is_some_and(|stage| stage != "1"),
             ensemble,
             unknown_members,
             id,

@@ -168,7 +168,7 @@ impl Installed {
     fn prefers_tls(&self, own: &SystemProperties) -> bool {
         match wants_tls(own) {
             Some(is_wanted) => is_wanted && (self.plain.is_none() || !self.has_port_unification),
-            None => self.plain.is_none(),
+            None => self.plain.is_none() || self.is_past_first_stage,
         }
     }
 

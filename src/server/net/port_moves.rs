@@ -10,6 +10,8 @@ pub(in crate::server) type Moves = Receiver<Option<ClientAddress>>;
 pub(in crate::server) struct PortMoves {
     me: Option<i64>,
     line: Option<Member>,
+    /// `setup` has opened a secure port, and closes the plain one by taking it out of the line.
+    is_adopted: bool,
     ports: [Sender<Option<ClientAddress>>; 2],
 }
 
@@ -17,7 +19,12 @@ impl PortMoves {
     /// Also returns the receivers for the plain and the secure port.
     pub(crate) fn new(config: &Config) -> (PortMoves, [Moves; 2]) {
         let ((plain, plain_moves), (secure, secure_moves)) = (channel(), channel());
-        let moves = PortMoves { me: config.more.my_id, line: config.own_line().cloned(), ports: [plain, secure] };
+        let moves = PortMoves {
+            me: config.more.my_id,
+            line: config.own_line().cloned(),
+            is_adopted: config.setup_stage.is_some(),
+            ports: [plain, secure],
+        };
         (moves, [plain_moves, secure_moves])
     }
 
@@ -26,7 +33,7 @@ impl PortMoves {
         let before = self.line.replace(line.clone());
         let [plain, secure] = &self.ports;
         // As in ZooKeeper 3.9, a line without any client address leaves the plain port open.
-        let names_a_port = line.client.is_some() || line.secure_client.is_some();
+        let names_a_port = line.client.is_some() || line.secure_client.is_some() || self.is_adopted;
         if names_a_port && line.client.as_ref() != before.as_ref().and_then(|before| before.client.as_ref()) {
             // Cannot fail: the plain port's thread outlives this sender.
             let _ = plain.send(line.client.clone());

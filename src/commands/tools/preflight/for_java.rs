@@ -54,7 +54,8 @@ impl Release {
         let mut findings = self.in_text(file, config);
         findings.extend(self.in_server_lines(config, data.map_or(config, |data| &data.config)));
         findings.extend(self.in_tls(config));
-        findings.extend(java_members::findings(self, data.map_or(config, |data| &data.config)));
+        findings.extend(java_members::certificates(self, data.map_or(config, |data| &data.config)));
+        findings.extend(java_members::outdated_original(self, file, config));
         findings.extend(self.in_sasl(config));
         findings.extend(self.in_sessions(config));
         findings.extend(self.in_standalone_sessions(config, data));

@@ -30,7 +30,8 @@ pub(super) fn advice(release: Release, file: &Path, config: &Config, ask: AskRel
             format!("{release} ignores confinement.mode, so its clients could use every znode that an ACL allows");
         findings.push(warning(text, "The ACLs that most clients create allow everything"));
     }
-    if !is_service(file) || !Installed::exists() {
+    // Before stage 2, an adopted ensemble has nothing that Java lacks.
+    if !is_service(file) || !Installed::exists() || Installed::read().is_ok_and(|it| matches!(it.stage, Some(..2))) {
         return findings;
     }
 

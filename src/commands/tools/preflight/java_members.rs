@@ -1,17 +1,20 @@
-//! `check --for-java`: whether a Java member would accept the other members' certificates. It verifies an incoming connection
-//! by the peer's address or its reverse DNS name, and never by the name in a server line (`ZKTrustManager`). It can still
-//! join, because it dials out, so the fault would show only when it leads.
+//! `check --for-java`: whether a Java member could work with the other members.
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use super::super::log_check::{Finding, Level};
 use super::for_java::Release;
 use super::note;
-use crate::config::Config;
+use crate::commands::installation::is_service;
+use crate::commands::tools::setup::Installed;
+use crate::config::{Config, Properties, shell_word, text};
 use crate::security::tls::{Rules, check_peer};
 use crate::server::certificates_of_members;
 
-pub(super) fn findings(release: Release, config: &Config) -> Vec<Finding> {
+/// Java verifies an incoming connection by the peer's address or its reverse DNS name, and never by the name in a server line
+/// (`ZKTrustManager`). It can still join, because it dials out, so the fault would show only when it leads.
+pub(super) fn certificates(release: Release, config: &Config) -> Vec<Finding> {
     if !config.ssl_quorum_hostname_verification || !config.ssl_quorum_client_hostname_verification {
         return Vec::new();
     }
@@ -32,6 +35,18 @@ pub(super) fn findings(release: Release, config: &Config) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// From stage 2 on, the members of an adopted ensemble keep a newer server list than the zoo.cfg of their Java servers has. A
+/// Java server that takes no `reconfig` restarts its election whenever it hears of that list, and so never joins.
+pub(super) fn outdated_original(release: Release, file: &Path, config: &Config) -> Option<Finding> {
+    let original = is_service(file).then(Installed::read)?.ok()?.original_config?;
+    let lines = Properties::parse(&text::read_bytes(&original).ok()?).ok()?;
+    let dynamic = lines.get("dynamicConfigFile").map(|line| Path::new(&line.value));
+
+    let text = format!("{release} could not join with {}, whose server list is outdated", original.display());
+    let remedy = format!("Run cat {} > {}", shell_word(file), shell_word(&original));
+    (dynamic != config.dynamic_config_file.as_deref()).then(|| Finding::new(Level::Warning, text).remedy(remedy))
 }
 
 fn refusal(release: Release, config: &Config, id: i64, address: IpAddr, looks_up_names: bool) -> Finding {

@@ -1,6 +1,7 @@
 //! `oxkeeper setup adopt`: reads the configuration of the member that runs on this host, and derives the first files of
 //! a setup directory from it. It changes nothing on the host.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use openssl::x509::X509;
@@ -11,7 +12,7 @@ use super::description::{Description, Member, parse_host};
 use super::files::{self, failed};
 use super::plan::{Configuration, Items};
 use super::sources::{self, ADOPTED_CLIENTS, ADOPTED_LOGINS, ADOPTED_MEMBERS, ADOPTED_SERVERS, SESSION_SECRET};
-use super::{Failure, logins};
+use super::{Failure, certificates, logins};
 use crate::commands::environment_file::quote;
 use crate::commands::installation::service_environment;
 use crate::commands::tools::in_use;
@@ -51,8 +52,13 @@ fn running_member(file: &Path) -> Result<(Config, SystemProperties), Failure> {
         return Err(failed(file, why));
     }
 
-    let system = java_properties(&dirs).map_or_else(|| own_properties(file, &[]), |(_, system)| system);
+    let system = system_properties(file, &dirs);
     Ok((load(&system)?, system))
+}
+
+/// Those of the Java server that runs on these directories, or else those that Oxkeeper gets.
+pub(super) fn system_properties(file: &Path, dirs: &Dirs) -> SystemProperties {
+    java_properties(dirs).map_or_else(|| own_properties(file, &[]), |(_, system)| system)
 }
 
 pub(super) fn adopt(
@@ -242,7 +248,8 @@ fn authorities(config: &Config) -> Result<Vec<(String, String)>, crate::security
         found.extend([(ADOPTED_SERVERS, servers.collect()), (ADOPTED_CLIENTS, trusted)]);
     }
 
-    let pem = |all: Vec<X509>| String::from_iter(all.iter().flat_map(|it| it.to_pem()).flat_map(String::from_utf8));
+    let pem =
+        |all: Vec<X509>| String::from_iter(BTreeSet::from_iter(all.iter().flat_map(|it| certificates::to_pem(it))));
     Ok(found
         .into_iter()
         .filter(|(_, all)| !all.is_empty())

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::confinement::{self, MODE};
 use super::plan::{Items, is_true};
-use crate::config::ConfinementMode;
+use crate::config::{ConfinementMode, SystemProperties};
 use crate::survey::LAST_STAGE;
 use crate::wire::proto::session::NO_SECRET;
 
@@ -71,7 +71,7 @@ pub(super) struct Adoption {
     pub prefix: String,
 }
 
-/// The keys in which a host's original zoo.cfg differs from the adopted one. `None` if it lacked the key.
+/// The keys in which a host's original settings differ from the adopted ones. `None` if it lacked the key.
 pub(super) type OwnSettings = BTreeMap<String, Option<String>>;
 
 fn begins_with_any(key: &str, beginnings: &[&str]) -> bool {
@@ -171,17 +171,25 @@ impl Adoption {
         self.is_finished() && !settings.contains_key(CLIENT_PORT)
     }
 
-    pub(super) fn own_settings(&self, host: &Items) -> OwnSettings {
-        let keys = host.keys().chain(self.file_settings.keys());
-        let differing = keys.filter(|key| host.get(*key) != self.file_settings.get(*key));
+    /// `file` has the keys of a host's zoo.cfg, and `system` its server's options, as far as they are known.
+    pub(super) fn own_settings(&self, file: &Items, system: &SystemProperties) -> OwnSettings {
+        let mut host = self.option_settings.clone();
+        for (key, value) in &mut host {
+            system.get(&format!("zookeeper.{key}")).inspect(|own| value.clone_from(&own.value));
+        }
+        host.extend(file.clone());
+
+        let original = self.original();
+        let differing = host.keys().chain(original.keys()).filter(|key| host.get(*key) != original.get(*key));
         differing.map(|key| (key.clone(), host.get(key).cloned())).collect()
     }
 
     /// Gives a bundle's settings the host's own values, wherever they still have those of the adopted member.
     pub(super) fn localize(&self, settings: &mut Items, own: &OwnSettings) {
+        let original = self.original();
         for (key, value) in own {
             let is_dropped = self.is_finished() && begins_with_any(key, &REPLACED) && !settings.contains_key(key);
-            if is_dropped || settings.get(key) != self.file_settings.get(key) {
+            if is_dropped || settings.get(key) != original.get(key) {
                 continue;
             }
             match value {

@@ -104,9 +104,9 @@ pub(super) struct Manifest {
     pub host: String,
     /// The subtree of each application.
     pub subtrees: BTreeMap<String, String>,
-    /// The subject of each application's certificate. In format 1, it has the application's name.
+    /// The subjects of each application's certificates, the newest last. In format 1, it has one with its name.
     #[serde(default)]
-    pub subjects: BTreeMap<String, String>,
+    pub subjects: BTreeMap<String, Vec<String>>,
     /// The further subtrees that applications create by themselves.
     #[serde(default)]
     pub own_znodes: BTreeMap<String, BTreeSet<String>>,
@@ -120,6 +120,12 @@ pub(super) struct Manifest {
     pub is_rotating: bool,
     /// The SHA-256 of each file.
     pub checksums: BTreeMap<String, String>,
+}
+
+impl Manifest {
+    pub(super) fn administrator(&self) -> &str {
+        self.adopted.as_ref().map_or(ADMINISTRATOR, |adoption| &adoption.administrator)
+    }
 }
 
 pub(super) const PROMETHEUS: &str = "prometheus";
@@ -302,7 +308,7 @@ impl<'a> HostBundle<'a> {
             serial: self.description.serial,
             host: self.member.host.clone(),
             subtrees: applications().map(|(name, its)| (name, its.subtree.clone())).collect(),
-            subjects: applications().map(|(name, its)| (name, its.subjects().last().unwrap_or_default())).collect(),
+            subjects: applications().map(|(name, its)| (name, its.subjects().collect())).collect(),
             own_znodes: applications().map(|(name, its)| (name, its.own_znodes.clone())).collect(),
             shares: applications().map(|(name, its)| (name, its.shares.clone())).collect(),
             adopted: self.description.adoption.clone(),

@@ -60,8 +60,12 @@ pub(super) fn added_settings(description: &Description, settings: &Items) -> Ite
         added.insert(MODE.into(), "observe".into());
     }
 
+    // Only enforced rules keep a reader from changing open znodes.
+    let readers = description.people.values().filter(|it| it.is_reader && mode(settings) != ConfinementMode::Enforce);
+    let revoked = description.revoked.iter().chain(readers.map(|reader| &reader.common_name));
+
     // A member's commands would be blocked too. Without a rule, the certificate still gets at nothing.
-    let revoked = description.revoked.iter().filter(|name| !description.has_member(name)).map(|name| subject(name));
+    let revoked = revoked.filter(|name| !description.has_member(name)).map(|name| subject(name));
     let revoked = revoked.chain(description.revoked_subjects.iter().cloned()).map(|subject| format!("x509:{subject}"));
     added.extend(extended(settings, BLOCKED, revoked.collect()));
     added

@@ -1,7 +1,7 @@
-//! Decides whether the running ensemble is ready for a bundle that begins a stage, or a step of a rotation. No I/O.
+//! Decides whether the running ensemble is ready for a bundle with another stage, secret or certificate. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use crate::security::auth::confinement::{self, Access, Rule, Rules};
 use crate::security::auth::ip_identity;
@@ -88,16 +88,43 @@ pub(super) fn check_clients(demands: &Demands<'_>, members: &dyn Members) -> Res
     let observed = Vec::from_iter(observed.iter().flat_map(|line| parse(line)));
 
     let judge = Judge { demands, indexed: Rules::new(&rules), rules, observed };
-    let harmed = BTreeSet::from_iter(sessions.iter().filter_map(|session| judge.harm(session)));
-    if harmed.is_empty() {
-        return Ok(());
-    }
+    let advice = "Give each its files from oxkeeper setup application, or a line in the directory's confinement.rules";
+    name_clients("stage 3 would cut off", sessions.iter().filter_map(|session| judge.harm(session)), advice)
+}
 
-    let mut lines = String::from_iter(harmed.iter().take(CLIENTS_SHOWN).map(|line| format!("\n  {}", escape(line))));
-    if harmed.len() > CLIENTS_SHOWN {
-        lines += &format!("\n  and {} more; oxkeeper session lists all clients", harmed.len() - CLIENTS_SHOWN);
+/// Before the client port first presents a certificate of the outside CA. Only the clients with files from `setup` are known
+/// to trust that CA, and the others would fail at their next connection.
+pub(super) fn check_trust(subjects: &[String], administrator: &str, members: &dyn Members) -> Result<(), String> {
+    let is_known = |name: &String| match name.split_once(':') {
+        Some(("x509", subject)) => subjects.iter().any(|known| known == subject),
+        Some(("sasl", user)) => user == administrator,
+        other => matches!(other, Some(("super" | "reader", _))),
+    };
+
+    let (sessions, _) = members.clients().unwrap_or_default();
+    let unknown = sessions.iter().filter(|it| it.tls == Some(true) && !it.identities.iter().any(is_known));
+    let what = "the client port gets a certificate of the outside CA, which could cut off";
+    name_clients(what, unknown.map(name_of), "They have no files from setup, so first let them trust that CA")
+}
+
+fn address_of(session: &Session) -> Option<IpAddr> {
+    Some(session.address.as_ref()?.parse::<SocketAddr>().ok()?.ip())
+}
+
+fn name_of(session: &Session) -> String {
+    let host = address_of(session).map(|it| it.to_string()).or(session.address.clone()).unwrap_or_default();
+    let login = if session.identities.is_empty() { "no login".into() } else { session.identities.join(", ") };
+    format!("{host} ({login})")
+}
+
+/// Fails if there are any.
+fn name_clients(what: &str, clients: impl Iterator<Item = String>, advice: &str) -> Result<(), String> {
+    let clients = BTreeSet::from_iter(clients);
+    let mut lines = String::from_iter(clients.iter().take(CLIENTS_SHOWN).map(|line| format!("\n  {}", escape(line))));
+    if clients.len() > CLIENTS_SHOWN {
+        lines += &format!("\n  and {} more; oxkeeper session lists all clients", clients.len() - CLIENTS_SHOWN);
     }
-    Err(format!("stage 3 would cut off these clients:{lines}\nGive each its files from oxkeeper setup application"))
+    if clients.is_empty() { Ok(()) } else { Err(format!("{what} these clients:{lines}\n{advice}")) }
 }
 
 struct Judge<'a> {
@@ -110,20 +137,17 @@ struct Judge<'a> {
 impl Judge<'_> {
     /// Names the client, and says how it would be cut off.
     fn harm(&self, session: &Session) -> Option<String> {
-        let address = session.address.as_ref()?.parse::<SocketAddr>().ok().map(|at| at.ip());
         let logins = session.identities.iter().filter_map(|name| name.split_once(':'));
         let logins = Vec::from_iter(logins.map(|(scheme, id)| Id::new(scheme, id)));
-        if logins.contains(&Id::new("sasl", self.demands.administrator)) {
+        if session.address.is_none() || logins.contains(&Id::new("sasl", self.demands.administrator)) {
             return None;
         }
 
         let harm = match session.port.filter(|port| self.demands.only_port.is_some_and(|only| only != *port)) {
             Some(port) => format!("uses port {port}"),
-            None => self.refusal(&logins, address.map(ip_identity))?,
+            None => self.refusal(&logins, address_of(session).map(ip_identity))?,
         };
-        let host = address.map_or_else(|| session.address.clone().unwrap_or_default(), |it| it.to_string());
-        let login = if logins.is_empty() { "no login".into() } else { session.identities.join(", ") };
-        Some(format!("{host} ({login}) {harm}"))
+        Some(format!("{} {harm}", name_of(session)))
     }
 
     fn refusal(&self, logins: &[Id], address: Option<Id>) -> Option<String> {

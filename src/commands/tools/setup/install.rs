@@ -12,7 +12,8 @@ use serde_json::json;
 
 use super::adoption::{CLIENT_PORT, OwnSettings};
 use super::bundles::{
-    CONFIG_DIR, COPIED, ENVIRONMENT, HOST_KEY, MANIFEST, MYID, Manifest, RULES, SESSION_SECRET, SUPER_AUTH, ZOO_CFG,
+    CLIENT_PORT_KEY, CONFIG_DIR, COPIED, ENVIRONMENT, HOST_KEY, MANIFEST, MYID, Manifest, RULES, SESSION_SECRET,
+    SUPER_AUTH, ZOO_CFG,
 };
 use super::confinement::{self, REQUIRES_SASL, requires_sasl};
 use super::description::check_format;
@@ -20,12 +21,13 @@ use super::files::{self, Access, PRIVATE, PUBLIC, checksum, failed};
 use super::guards::{self, Demands, Members};
 use super::host_files::{create_data_dirs, data_dirs, has_data, open_installed, read_installed, write_for_server};
 use super::plan::{Configuration, Differences, Items};
-use super::{Failure, Output, certificates};
+use super::{Failure, Output, adopt, certificates};
 use crate::commands::environment_file::EnvironmentFile;
 use crate::commands::installation::{SERVICE_ENVIRONMENT, is_unit_config, unit_user};
 use crate::commands::own_server::is_on_this_host;
 use crate::commands::tools::user::User;
 use crate::config::{ConfinementMode, sample};
+use crate::disk::Dirs;
 use crate::security::auth::session_password::Passwords;
 
 /// Only root can write here, unlike in the directory of zoo.cfg.
@@ -43,7 +45,7 @@ pub(crate) struct Args {
     /// Replace files and settings of this host that conflict with the bundle. Copies stay in /etc/oxkeeper/replaced
     #[arg(long)]
     pub(super) replace: bool,
-    /// Begin a stage, or a step of a rotation, although the running members or their clients are not ready for it
+    /// Install it although the running members or their clients are not ready for its stage, secret or certificate
     #[arg(long)]
     pub(super) force: bool,
     /// Print one JSON object
@@ -177,7 +179,9 @@ impl Host {
         manifest.checksums.retain(|name, _| name == SUPER_AUTH);
 
         let (settings, variables) = (present.settings.clone(), adoption.variables.clone());
-        let record = Record { manifest, own: adoption.own_settings(&settings), settings, variables };
+        let dirs = data_dirs(&present).map(|(data_dir, log_dir)| Dirs::new(&data_dir, Some(&log_dir)));
+        let system = dirs.map(|dirs| adopt::system_properties(&adoption.source, &dirs)).unwrap_or_default();
+        let record = Record { manifest, own: adoption.own_settings(&settings, &system), settings, variables };
         Ok(Some((present, record)))
     }
 
@@ -286,6 +290,11 @@ impl Bundle {
             guards::check_secrets(&Passwords::parse(text(SESSION_SECRET))?.names(), members)?;
         }
 
+        if manifest.checksums.contains_key(CLIENT_PORT_KEY) && !last.manifest.checksums.contains_key(CLIENT_PORT_KEY) {
+            let subjects = Vec::from_iter(manifest.subjects.values().flatten().cloned());
+            guards::check_trust(&subjects, manifest.administrator(), members)?;
+        }
+
         let Some((adoption, stage)) = manifest.adopted.as_ref().zip(self.new_stage(last)) else { return Ok(()) };
         guards::check_stage(last.stage().unwrap_or(0), stage, members)?;
         if !adoption.is_finished() {
@@ -297,7 +306,7 @@ impl Bundle {
         let demands = Demands {
             only_port: secure_port.filter(|_| !settings.contains_key(CLIENT_PORT)),
             rules: if is_enforcing { text(RULES) } else { "write / world:anyone" },
-            administrator: &adoption.administrator,
+            administrator: manifest.administrator(),
         };
         guards::check_clients(&demands, members)
     }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::Failure;
-use super::bundles::{ADMINISTRATOR, MANIFEST};
+use super::bundles::MANIFEST;
 use super::confinement;
 use super::description::Share;
 use super::files::{self, failed};
@@ -22,6 +22,8 @@ pub(crate) struct Installed {
     pub administrator: String,
     /// `None` unless the ensemble was adopted.
     pub stage: Option<u16>,
+    /// The zoo.cfg with which an adopted member has run before.
+    pub original_config: Option<PathBuf>,
     /// The plaintext client address that the line of an adopted member is to have, by id.
     pub client_addresses: BTreeMap<i64, Option<ClientAddress>>,
 }
@@ -32,6 +34,8 @@ pub(crate) struct Tenant {
     pub name: String,
     /// The subject of its certificate.
     pub subject: String,
+    /// Those of its earlier certificates, if an outside CA has chosen another.
+    pub former_subjects: Vec<String>,
     pub subtree: String,
     pub own_znodes: BTreeSet<String>,
     pub shares: BTreeMap<String, Share>,
@@ -48,9 +52,11 @@ impl Installed {
             || failed(&file, "this host has no bundle. Run the command on a member, after oxkeeper setup install");
         let Record { manifest, settings, .. } = files::read_json(&file)?.ok_or_else(missing)?;
 
+        let subjects = |name: &String| manifest.subjects.get(name).cloned().unwrap_or_default();
         let tenant = |(name, subtree): (&String, &String)| Tenant {
             name: name.clone(),
-            subject: manifest.subjects.get(name).cloned().unwrap_or_else(|| confinement::subject(name)),
+            subject: subjects(name).pop().unwrap_or_else(|| confinement::subject(name)),
+            former_subjects: subjects(name).into_iter().rev().skip(1).collect(),
             own_znodes: manifest.own_znodes.get(name).cloned().unwrap_or_default(),
             subtree: subtree.clone(),
             shares: manifest.shares.get(name).cloned().unwrap_or_default(),
@@ -66,7 +72,8 @@ impl Installed {
             mode: confinement::mode(&settings),
             predates_confinement: manifest.format == 1,
             tenants,
-            administrator: adopted.map_or(ADMINISTRATOR, |it| &it.administrator).into(),
+            administrator: manifest.administrator().into(),
+            original_config: adopted.map(|it| it.source.clone()),
             stage: adopted.map(|it| it.stage),
             client_addresses: adopted.iter().flat_map(|it| &it.open_lines).filter_map(client_address).collect(),
         })

@@ -50,6 +50,7 @@ pub(crate) use guards::Members;
 pub(crate) use installed::{Installed, Tenant};
 
 const DAYS_DEFAULT: u16 = 365;
+const TRUST_FIRST: &str = "if the ensemble runs, first update the members, and give the applications their new files";
 
 /// The arguments of `setup` without a subcommand.
 #[derive(Debug, clap::Args)]
@@ -292,7 +293,9 @@ pub(crate) fn run(command: &Command, members: &dyn Members, out: &mut Output) ->
         }
         Command::Renew(args) => change(&args.common, &|it| Ok(vec![it.renew(args.days)?])),
         Command::Rotate(args) => change(&args.common, &|it| Ok(vec![it.rotate(args.step)?])),
-        Command::Ca(args) => change(&args.common, &|it| it.trust_outside(&args.file).map(|()| Vec::new())),
+        Command::Ca(args) => {
+            change(&args.common, &|it| it.trust_outside(&args.file).map(|()| vec![TRUST_FIRST.into()]))
+        }
         Command::Signed(args) => change(&args.common, &|it| it.take_signed(&args.files)),
     }
 }

@@ -77,7 +77,7 @@ impl Directory {
         files::read(&self.path.join(ca_file(OUTSIDE)))
     }
 
-    /// Accepts the certificates in these files, for [`Directory::publish`] to store. Returns a warning for each file without one.
+    /// Accepts the certificates in these files, for [`Directory::publish`] to store. Returns the notes for the operator.
     pub(super) fn take_signed(&mut self, given: &[PathBuf]) -> Result<Vec<String>, Failure> {
         let no_ca = || Failure::new("this directory has no outside CA. Run oxkeeper setup ca FILE first");
         let trusted = self.outside_ca()?.ok_or_else(no_ca)?;
@@ -109,11 +109,12 @@ impl Directory {
             self.taken.insert(applicant.bundle, format!("{key}{chain}"));
         }
 
+        let next = "update the members, and then give the applications their new files".to_owned();
         let mut flaws =
             unused.into_iter().map(|file| format!("{}: it answers no request of this directory", file.display()));
         match self.taken.is_empty().then(|| flaws.next()).flatten() {
             Some(flaw) => Err(Failure::new(format!("{flaw}. Have the files in requests signed as they are"))),
-            None => Ok(flaws.map(|flaw| format!("warning: {flaw}")).collect()),
+            None => Ok(flaws.map(|flaw| format!("warning: {flaw}")).chain([next]).collect()),
         }
     }
 

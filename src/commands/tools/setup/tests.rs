@@ -648,6 +648,11 @@ fn people_get_digest_logins_and_no_way_into_the_quorum() {
     let people = listed.iter().filter(|row| row.kind == "person").map(|row| (&*row.name, &*row.detail, row.days_left));
     assert_eq!(Vec::from_iter(people), [("alice", "operator", 365), ("bob", "reader", 365)]);
 
+    site.edit("ensemble/zoo.cfg", "mode=enforce", "mode=observe");
+    site.refresh().unwrap();
+    assert_eq!(site.values(BUNDLE_CFG, "blockedClients"), ["x509:CN=bob"]);
+    site.edit("ensemble/zoo.cfg", "mode=observe", "mode=enforce");
+
     site.change(|it| assert!(it.description.remove_person("bob"))).unwrap();
     assert!(
         site.values(BUNDLE_CFG, "readerDigests").is_empty() && !site.path("ensemble/secrets/bob.password").exists()

@@ -97,6 +97,19 @@ fn a_host_keeps_the_settings_in_which_it_differs_from_the_adopted_member() {
 }
 
 #[test]
+fn a_host_keeps_its_own_value_of_an_option() {
+    let items = |value: &str| plan::Items::from([("ssl.keyStore.location".into(), value.into())]);
+    let adoption = adoption::Adoption { option_settings: items("/zk1.jks"), ..Default::default() };
+
+    for (system, expected) in [(Some(("zookeeper.ssl.keyStore.location", "/zk2.jks")), "/zk2.jks"), (None, "/zk1.jks")]
+    {
+        let mut settings = items("/zk1.jks");
+        adoption.localize(&mut settings, &adoption.own_settings(&plan::Items::new(), &SystemProperties::of(system)));
+        assert_eq!(settings, items(expected));
+    }
+}
+
+#[test]
 fn logins_options_and_the_super_user_carry_over() {
     let site = Site::of_java("");
     site.write(

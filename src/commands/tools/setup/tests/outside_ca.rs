@@ -89,6 +89,22 @@ fn the_outside_ca_is_trusted_on_the_client_port_alone() {
 }
 
 #[test]
+fn the_client_port_keeps_its_certificate_while_a_client_without_files_is_connected() {
+    let (site, company) = Site::with_company();
+    let connect = |name: &str| {
+        site.1.borrow_mut().sessions =
+            vec![Session { tls: Some(true), identities: vec![name.into()], ..Session::default() }];
+    };
+    site.install("");
+    site.take(company.sign(&site, "hosts-zk1", "zk1", true)).unwrap();
+
+    connect("x509:CN=old");
+    site.assert_refused("ensemble/hosts/zk1", "", "(x509:CN=old)");
+    connect("x509:CN=app");
+    assert!(site.install("").changed.iter().any(|file| file.ends_with("client-port.pem")));
+}
+
+#[test]
 fn a_wrong_certificate_reaches_no_bundle() {
     let (site, company) = Site::with_company();
     site.application("other").unwrap();
