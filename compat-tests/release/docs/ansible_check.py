@@ -6,14 +6,16 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import adoption
 import applications
+import logins
 import playbooks
 from check import report, skip, verdicts
 from controller import OPENSSH, VENV
 from lab import BootError, Lab, why_unavailable
 from reader import Failure, Reader
 
-JOURNEYS: dict[str, Callable[[Reader], None]] = playbooks.JOURNEYS
+JOURNEYS: dict[str, Callable[[Reader], None]] = playbooks.JOURNEYS | adoption.JOURNEYS | logins.JOURNEYS
 
 
 def run(name: str, oxkeeper: Path, jars: Path) -> None:
