@@ -2,7 +2,9 @@
   ansible.builtin.command:
     cmd: oxkeeper setup apply --timeout {{ wait_seconds | default(300) | int }}
   register: oxkeeper_result
-  changed_when: oxkeeper_result.stdout_lines | default([]) | reject('search', 'nothing has changed|^warning') | length > 0
+  vars:
+    change: 'reconfigured |protected |created |extended |closed |applications can now |server[.][0-9]+: (changed|reloaded) '
+  changed_when: oxkeeper_result.stdout_lines | default([]) | select('match', change) | length > 0
   failed_when: false
 
 - name: Show a failure
