@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # ansible.sh NAME...: follows the pages for the playbooks, the adoption, an outside CA and people's logins. See ansible_check.py.
 # scenario: name=ansible-deploy args=deploy needs=oxkeeper,root,java,ip,openssl,ansible load=1
+# scenario: name=ansible-adopt args=adopt needs=oxkeeper,root,java,ip,openssl,ansible load=1.5
 # scenario: name=ansible-logins args="own-ca people" needs=oxkeeper,root,java,ip,openssl,curl,ansible
 # scenario: name=ansible-own-ca-later args=own-ca-later needs=oxkeeper,root,java,ip,openssl,curl,ansible minutes=1 slow="repeats the outside CA on a running ensemble"
 # scenario: name=ansible-kafka args=kafka needs=oxkeeper,root,java:kafka:curator,ip,openssl,ansible load=all minutes=4 slow="runs two Kafka brokers"
