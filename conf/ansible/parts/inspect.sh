@@ -13,6 +13,7 @@ java_runs() { grep -qszx 'org\.apache\.zookeeper\.server\.\(quorum\.QuorumPeerMa
 java_unit_is_active() { [ -n "$java_unit" ] && systemctl is-active --quiet "$java_unit"; }
 # A member adds this key to zoo.cfg, which outlasts a lost or unmounted data directory.
 has_run() { [ "$running" != nothing ] || grep -qs '^dynamicConfigFile' $config; }
+is_before_last_stage() { grep -qs '"stage": [012]\b' /etc/oxkeeper/bundle.json; }
 
 program_has_changed() { ! [ "/proc/$pid/exe" -ef "$(head -z -n 1 "/proc/$pid/cmdline" | tr -d '\0')" ]; }
 
@@ -53,8 +54,10 @@ elif [ $running = oxkeeper ] && [ "$compare" = true ]; then
         reason='"its program has changed"'
     elif flags_have_changed; then
         reason='"JVMFLAGS or SERVER_JVMFLAGS has changed"'
-    else
-        reload="$(oxkeeper reload --pid "$pid" --dry-run --force --json)" || { echo "$reload"; exit 1; }
+    elif ! reload="$(oxkeeper reload --pid "$pid" --dry-run --force --json)"; then
+        # The way back from a stage takes the stores from a TLS port that is still open. `oxkeeper check` guards the restart.
+        is_before_last_stage || { echo "$reload"; exit 1; }
+        reason='"it cannot reload the files of this stage"' reload=null
     fi
 fi
 
