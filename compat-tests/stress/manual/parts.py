@@ -13,6 +13,9 @@ SHARED_WATCHES = 300
 OWN_WATCHES = 100
 # Writes and leader changes consist of durable steps, which are nearly free on a file system without a journal.
 CLOUD = "--disk cloud"
+ROUND_TRIP_MS = 20
+# A single writer makes fewer than 50 writes a second there, so the turns are longer.
+DISTANCE = f"--round-trip-ms {ROUND_TRIP_MS} --seconds 5"
 
 # The names of rows in the other benchmarks, and their labels in the manual.
 ENSEMBLE = {"ensemble-open": "open loop, 90 % reads, 100 sessions"}
@@ -24,6 +27,8 @@ WRITES = {
 }
 # The only one of these rows that etcd runs.
 ETCD_ROW = "ensemble-set-d1"
+# A single session goes to member 1, which follows because the highest id wins the first election.
+DISTANT = {"ensemble-single": "1 × 1, through a follower", "ensemble-set-d16": "15 × 16, through all members"}
 STANDALONE = {"get-d1": "reads, 16 × 1", "get-d16": "reads, 16 × 16"}
 RATES = {"cores-500": "500", "cores-5000": "5,000"}
 EVENTS = {"kill": "The leader is killed", "move-leader": "`oxkeeper move-leader`"}
@@ -51,6 +56,7 @@ SIZING = {
 }
 PARTS = {
     "writes": Part("summary", {"writes": f"{' '.join(WRITES)} {CLOUD}"}, servers="oxkeeper,java,etcd", takes_baseline=True),
+    "distant": Part("summary", {"distant": f"{' '.join(DISTANT)} {DISTANCE}"}),
     "ensemble": Part("summary", {"ensemble": " ".join(ENSEMBLE)}, takes_baseline=True),
     "cores": Part("summary", {"cores": f"{' '.join(RATES)} --cores {CORES[0]},{CORES[1]}"}),
     "standalone": Part("summary", {"standalone": " ".join(STANDALONE)}, takes_baseline=True),

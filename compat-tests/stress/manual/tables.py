@@ -8,6 +8,7 @@ from stress.failover.cases import SIGNALS, TIMEOUTS_S
 
 from .parts import (
     CORES,
+    DISTANT,
     ENSEMBLE,
     ETCD_ROW,
     EVENTS,
@@ -15,6 +16,7 @@ from .parts import (
     LARGE_TREE,
     OWN_WATCHES,
     RATES,
+    ROUND_TRIP_MS,
     ROUNDS,
     SHARED_WATCHES,
     SMALL_TREE,
@@ -34,6 +36,8 @@ MEASURES = {
     "p99_us": ("p99 latency", "ms", 1000),
 }
 LOAD_COLUMNS = [heading for heading, _, _ in MEASURES.values()]
+# The rows of the loads without a delay, by their runs. The run "distant" repeats some of them.
+LOCAL_LOADS = {"writes": WRITES, "ensemble": ENSEMBLE, "standalone": STANDALONE}
 FAILOVER_COLUMNS = ["Longest wait: all clients", "In the worst round", "Followers' clients only", "Clients disconnected", "Sessions expired"]
 # As in ../summary/results.py.
 JIT_IDLE_CORES = 0.05
@@ -63,15 +67,22 @@ def load_cells(saved: Saved, **where: object) -> list[str]:
     return [cell(saved.values(measure, **where), unit, divisor) for measure, (_, unit, divisor) in MEASURES.items()]
 
 
-def loads(saved: Saved, rows: dict[str, str]) -> Rows:
-    for row, label in rows.items():
+def loads(saved: Saved, run: str) -> Rows:
+    for row, label in LOCAL_LOADS[run].items():
         for server, name in SERVERS.items():
-            yield [label, name, *load_cells(saved, row=row, server=server)]
+            yield [label, name, *load_cells(saved, run=run, row=row, server=server)]
 
         # etcd's client takes more of the machine than the others' load generator, so only the servers' CPU time is comparable.
         if row == ETCD_ROW:
-            cpu, *others = load_cells(saved, row=row, server="etcd")
+            cpu, *others = load_cells(saved, run=run, row=row, server="etcd")
             yield [label, "etcd", cpu, *(NOT_APPLICABLE for _ in others)]
+
+
+def distant(saved: Saved) -> Rows:
+    """Leaves out the CPU time, because a turn of the single writer uses only a few of its ticks."""
+    for row, server in product(DISTANT, SERVERS):
+        _, *cells = load_cells(saved, run="distant", row=row, server=server)
+        yield [DISTANT[row], f"{ROUND_TRIP_MS} ms", SERVERS[server], *cells]
 
 
 def cores(saved: Saved) -> Rows:
@@ -135,10 +146,11 @@ def routine(saved: Saved) -> Rows:
 def tables(saved: Saved) -> dict[str, str]:
     """Returns the manual's tables by their headings."""
     return {
-        "Writes": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, WRITES)),
-        "Ensemble of three": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, ENSEMBLE)),
+        "Writes": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, "writes")),
+        "Distant members": table(["Workload", "Round trip", "Server"], LOAD_COLUMNS[1:], distant(saved)),
+        "Ensemble of three": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, "ensemble")),
         "Many cores": table(["Requests/s", "Apparent cores"], [f"{name}: CPU per request" for name in SERVERS.values()], cores(saved)),
-        "Standalone server": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, STANDALONE)),
+        "Standalone server": table(["Workload", "Server"], LOAD_COLUMNS, loads(saved, "standalone")),
         "Large trees": table(["Measure"], list(SERVERS.values()), large(saved)),
         "Sizing": table(["Item", "Counted on"], ["Memory (one round)"], sizing(saved)),
         "Leader failures": table(["Leader", "Server", "Timeout"], FAILOVER_COLUMNS, failover(saved)),
@@ -147,10 +159,11 @@ def tables(saved: Saved) -> dict[str, str]:
 
 
 def baseline_ratios(saved: Saved) -> Rows:
-    for row in WRITES | ENSEMBLE | STANDALONE:
-        pairs = [[saved.values(measure, row=row, server=server) for server in ("oxkeeper", "baseline")] for measure in MEASURES]
-        if all(new and old and median(old) for new, old in pairs):
-            yield [row, *(f"{median(new) / median(old):.2f}" for new, old in pairs)]
+    for run, rows in LOCAL_LOADS.items():
+        for row in rows:
+            pairs = [[saved.values(measure, run=run, row=row, server=server) for server in ("oxkeeper", "baseline")] for measure in MEASURES]
+            if all(new and old and median(old) for new, old in pairs):
+                yield [row, *(f"{median(new) / median(old):.2f}" for new, old in pairs)]
 
 
 def warnings(saved: Saved) -> Iterator[str]:
@@ -158,11 +171,12 @@ def warnings(saved: Saved) -> Iterator[str]:
     if len(saved.setups) > 1:
         yield "These groups of parts differ in the program or the machine: " + "; ".join(map(", ".join, saved.setups.values()))
 
-    for row, size in product(WRITES | ENSEMBLE | RATES | STANDALONE, (0, *CORES)):
-        jit_cores = median(saved.values("jit_cores", row=row, server="java", size=size) or [0])
-        if jit_cores > JIT_IDLE_CORES:
-            name = f"{row} with {size} cores" if size else row
-            yield f"Java was not fully warm in {name}: its JIT compiler used {jit_cores:.2f} cores."
+    for run, rows in (LOCAL_LOADS | {"distant": DISTANT, "cores": RATES}).items():
+        for row, size in product(rows, (0, *CORES)):
+            jit_cores = median(saved.values("jit_cores", run=run, row=row, server="java", size=size) or [0])
+            if jit_cores > JIT_IDLE_CORES:
+                name = f"{row} with {size} cores" if size else row
+                yield f"Java was not fully warm in {name} of the part {run}: its JIT compiler used {jit_cores:.2f} cores."
 
 
 def page(saved: Saved) -> str:

@@ -31,6 +31,21 @@ def test_medians_and_baseline(tmp_path: Path) -> None:
     assert "Warnings" not in text
 
 
+def test_a_row_with_a_delay_stays_apart_from_the_same_row_without(tmp_path: Path) -> None:
+    def single(server: str, p50_us: float) -> dict[str, object]:
+        rounds = [{"cpu_us": 500, "rate": 1e6 / p50_us, "p50_us": p50_us, "p99_us": 2 * p50_us}] * 3
+        return {"row": "ensemble-single", "server": server, "size": 0, "rounds": rounds}
+
+    save(tmp_path / "writes/writes.json", {"rows": [single("oxkeeper", 2000), single("baseline", 4000)]})
+    save(tmp_path / "distant/distant.json", {"rows": [single("oxkeeper", 25_000)]})
+
+    text = page(Saved(tmp_path))
+    assert "| three members, 1 × 1 | Oxkeeper | 500 µs | 500 | 2.0 ms | 4.0 ms |" in text
+    assert "| 1 × 1, through a follower | 20 ms | Oxkeeper | 40 | 25 ms | 50 ms |" in text
+    assert "| 1 × 1, through a follower | 20 ms | Java | TBD | TBD | TBD |" in text
+    assert "| ensemble-single | 1.00 | 2.00 | 0.50 | 0.50 |" in text
+
+
 def test_etcd_shows_only_its_cpu_time(tmp_path: Path) -> None:
     save(tmp_path / "writes/writes.json", {"rows": [series("etcd", 700, 800, 900)], "versions": {"etcd": "etcd Version: 3.4.23"}})
 
