@@ -2,7 +2,7 @@
 # run.sh [CHECK...]: tests the Debian package under real systemd, in an emulated machine without a network.
 # A CHECK is a name from checks.sh, power_cuts, or the path of a script to run in the guest. The default is all names.
 #
-#   GUEST_OLD_PROGRAM     the program for the package of the last release (default: compiled from Git)
+#   GUEST_OLD_PROGRAM     the program for the package of the last release (default: RELEASE_PROGRAM, or compiled from Git)
 #   GUEST_ARM64_PROGRAM   tests this program in an arm64 guest, which has no Java server and no earlier package
 # scenario: needs=oxkeeper,root,java,git,perl,qemu minutes=40 slow="emulates a machine without KVM, and compiles an earlier release"
 # shellcheck source=/dev/null
@@ -38,7 +38,7 @@ package() {
 
 package_old_release() {
     local program
-    program="${GUEST_OLD_PROGRAM:-$("$COMPAT/stress/partial/programs.sh" "release-$OLD_RELEASE")}" &&
+    program="${GUEST_OLD_PROGRAM:-$("$COMPAT/stress/partial/programs.sh" release)}" &&
         mkdir "$WORK/source" && git -C "$ROOT" archive "$OLD_RELEASE" | tar -xC "$WORK/source" &&
         package "$WORK/source" "${program% server}" old
 }
