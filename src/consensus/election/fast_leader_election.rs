@@ -102,6 +102,8 @@ pub(crate) struct Election {
     state: PeerState,
     /// The vote that this server reports once it has a leader.
     current: Vote,
+    /// This server has had a leader since it started.
+    has_had_leader: bool,
     search: Option<Search>,
     /// The previous role has ended, and the next election has not started.
     is_between_roles: bool,
@@ -147,6 +149,7 @@ impl Election {
             round: 0,
             state: PeerState::Looking,
             current,
+            has_had_leader: false,
             search: None,
             is_between_roles: false,
             missed: BTreeMap::new(),
@@ -355,6 +358,7 @@ impl Election {
         self.was_unanimous = false;
         self.electors = None;
         self.current.leader = leader;
+        self.has_had_leader = true;
         self.state = self.state_under(leader);
         self.state
     }
@@ -649,7 +653,7 @@ impl Election {
         let is_withdrawn = leader == me && search.proposal.stands_back();
         if !possible || is_withdrawn || !self.membership.is_quorum(agrees) {
             search.final_at_ms = None;
-        } else if self.current.round > 0 && self.membership.voters().into_iter().all(is_decided) {
+        } else if self.has_had_leader && self.membership.voters().into_iter().all(is_decided) {
             // No better vote can arrive. The first election still waits, because members that start together briefly
             // refuse connections and so appear unreachable.
             search.final_at_ms = Some(now_ms);
@@ -665,6 +669,7 @@ impl Election {
         self.was_unanimous =
             self.membership.voters().into_iter().all(|id| id == self.me || id == vote.leader || chose(id));
         self.current = vote;
+        self.has_had_leader = true;
         self.stands_back = false;
         self.state = self.state_under(vote.leader);
         if self.state == PeerState::Leading {

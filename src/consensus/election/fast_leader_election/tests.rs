@@ -62,6 +62,22 @@ fn only_the_first_election_waits_for_a_voter_that_is_unreachable() {
     assert_eq!(election.deadline_ms(), Some(1_005));
 }
 
+/// A Java server that follows a designated leader reports the round -1, and a server that joins them adopts that vote.
+#[test]
+fn a_server_that_has_joined_a_designated_leader_does_not_wait_in_its_next_election() {
+    let designated = |state| Notification::new(state, Vote { leader: 1, zxid: Zxid::ZERO, round: -1, epoch: 0 }, THREE);
+    let mut election = Election::new(3, Membership::parse(THREE.as_bytes()).unwrap(), Pauses::default());
+    election.look(Zxid::ZERO, 0, 0, &mut Vec::new());
+    election.receive(1, &designated(PeerState::Leading), 0, &mut Vec::new());
+    election.receive(2, &designated(PeerState::Following), 0, &mut Vec::new());
+    assert_eq!(election.state(), PeerState::Following);
+
+    election.look(Zxid::ZERO, 0, 1_000, &mut Vec::new());
+    election.voter_unreachable(1, 1_000);
+    election.receive(2, &looking(3, 2), 1_005, &mut Vec::new());
+    assert_eq!(election.deadline_ms(), Some(1_005));
+}
+
 #[test]
 fn a_non_voter_asks_again_soon_when_it_first_hears_of_a_leader() {
     let mut election = Election::new(4, Membership::parse(THREE.as_bytes()).unwrap(), Pauses::default());
