@@ -232,8 +232,9 @@ impl Config {
 
     /// Validates the lines of a zoo.cfg for other hosts, each by itself. Unlike a start, this refuses a key that zoo.cfg
     /// cannot have, a value that would fall back to its default, and a boolean that is neither of its two words.
-    /// It also refuses a value that is surely a mistake, unless that is a password. Returns the other warnings.
-    pub(crate) fn check_lines(properties: &Properties) -> Result<Vec<String>, ConfigError> {
+    /// It also refuses a value that is surely a mistake, unless that is a password, or the hosts have it `in_use` already.
+    /// Returns the other warnings.
+    pub(crate) fn check_lines(properties: &Properties, in_use: &Properties) -> Result<Vec<String>, ConfigError> {
         let reading = |line: &Property| Entry::find(&line.key).map(|entry| entry.key.reading);
         // A host name may resolve only on those hosts.
         let mut properties = properties.clone();
@@ -252,7 +253,8 @@ impl Config {
                 let meaning = reading.odd_switch(&line.value)?;
                 Some(format!("{} would mean {meaning}; write {}", shown(&line.value), reading.describe()))
             });
-            let plain = reading(line).filter(|reading| *reading != Reading::Secret);
+            let is_new = in_use.get(&line.key).is_none_or(|used| used.value != line.value);
+            let plain = reading(line).filter(|reading| is_new && *reading != Reading::Secret);
             let mistake = plain.and_then(|reading| mistakes::in_value(&line.key, reading, &line.value));
             if let Some(why) =
                 ignored.or(odd).or(mistake.map(String::from)).or_else(|| fallback_reason(&line.key, &line.value))

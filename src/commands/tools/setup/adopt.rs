@@ -94,7 +94,8 @@ pub(super) fn adopt(
     let members = members(&config.more.ensemble).map_err(refuse)?;
 
     let (settings, notes) = final_settings(config, &adoption)?;
-    sources::check_settings(file, &settings).map_err(|it| Failure::new(format!("{}. {CORRECT_FIRST}", it.text)))?;
+    sources::check_settings(file, &settings, &Properties::default())
+        .map_err(|it| Failure::new(format!("{}. {CORRECT_FIRST}", it.text)))?;
 
     let mut first_files = vec![(ZOO_CFG.to_owned(), settings), (ENVIRONMENT.into(), flags)];
     first_files.extend((!sections.is_empty()).then(|| (ADOPTED_LOGINS.into(), logins::render(&sections))));
@@ -173,7 +174,7 @@ fn sections(config: &Config) -> Result<Sections, String> {
     for (name, new_name, users) in names {
         let Some(modules) = jaas::section_with_warnings(config, name, &mut Vec::new())? else { continue };
         if jaas::kerberos(&modules).is_some() {
-            return Err(format!("its {users} log in with Kerberos. See docs/reference/without-setup.md"));
+            return Err(format!("its {users} log in with Kerberos. See docs/reference/security.md"));
         }
         sections.insert(new_name.into(), modules);
     }
@@ -193,7 +194,7 @@ fn secret(config: &Config) -> Result<Option<String>, String> {
 
 fn is_valid_line(key: &str, value: &str) -> bool {
     let entries = vec![Property { key: key.into(), value: value.into(), line: 1 }];
-    Config::check_lines(&Properties { entries, replaced: Vec::new() }).is_ok()
+    Config::check_lines(&Properties { entries, replaced: Vec::new() }, &Properties::default()).is_ok()
 }
 
 /// Sorts the system properties that have an effect into keys for zoo.cfg, and an environment file with the others.

@@ -12,8 +12,8 @@ use super::files::{self, PRIVATE, failed};
 use super::plan::{Configuration, Items, is_membership};
 use super::{Failure, adoption, confinement, logins};
 use crate::commands::environment_file::EnvironmentFile;
-use crate::config::Config;
 use crate::config::jaas::{self, Sections};
+use crate::config::{Config, Properties};
 use crate::security::auth::session_password::Passwords;
 use crate::security::auth::{self, Algorithm};
 
@@ -83,7 +83,7 @@ pub(super) fn password_file(user: &str) -> String {
 }
 
 /// The keys in the text of a directory's zoo.cfg, and the warnings that a server would log about them.
-pub(super) fn check_settings(file: &Path, text: &str) -> Result<(Items, Vec<String>), Failure> {
+pub(super) fn check_settings(file: &Path, text: &str, in_use: &Properties) -> Result<(Items, Vec<String>), Failure> {
     let settings = files::settings(file, text)?;
     for line in &settings.entries {
         let why = match line.key.as_str() {
@@ -95,7 +95,7 @@ pub(super) fn check_settings(file: &Path, text: &str) -> Result<(Items, Vec<Stri
         return Err(failed(file, format!("line {}: remove {}, because {why}", line.line, line.key)));
     }
 
-    let warnings = Config::check_lines(&settings).map_err(|error| failed(file, error))?;
+    let warnings = Config::check_lines(&settings, in_use).map_err(|error| failed(file, error))?;
     let is_absolute = |key| settings.get(key).map(|line| line.value.starts_with('/'));
     if is_absolute("dataDir") != Some(true) {
         return Err(failed(file, "dataDir must be an absolute path"));
@@ -173,8 +173,15 @@ impl Directory {
     /// The text of zoo.cfg, the keys in it, and the warnings about them.
     pub(super) fn settings(&self) -> Result<(String, Items, Vec<String>), Failure> {
         let text = self.source(ZOO_CFG, self.is_new(), || Ok(bundles::SETTINGS.into()))?;
-        let (settings, warnings) = check_settings(&self.path.join(ZOO_CFG), &text)?;
+        let (settings, warnings) = check_settings(&self.path.join(ZOO_CFG), &text, &self.published_settings()?)?;
         Ok((text, settings, warnings))
+    }
+
+    /// The settings in a member's bundle, before this command changes it.
+    fn published_settings(&self) -> Result<Properties, Failure> {
+        let Some(member) = self.before.members.first() else { return Ok(Properties::default()) };
+        let file = self.path.join(bundles::of_member(member)).join(ZOO_CFG);
+        files::settings(&file, &files::read(&file)?.unwrap_or_default())
     }
 
     fn variables(&self) -> Result<Items, Failure> {

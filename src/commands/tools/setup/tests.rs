@@ -292,6 +292,23 @@ fn a_mistyped_setting_reaches_no_bundle() {
     }
 }
 
+/// Release 1.4.0 has published such values, and a member may have its data in a directory of that name.
+#[test]
+fn a_mistyped_value_that_the_bundles_have_already_is_kept_with_a_warning() {
+    let site = Site::new();
+    let mistyped = "syncLimit=5\ndataLogDir=/ssd/log  # fast disk";
+    site.edit("ensemble/zoo.cfg", "syncLimit=5", mistyped);
+    site.edit("ensemble/hosts/zk1/zoo.cfg", "syncLimit=5", mistyped);
+
+    site.refresh().unwrap();
+    assert!(site.read("ensemble/hosts/zk2.example.com/zoo.cfg").contains(mistyped));
+    let (_, _, warnings) = Directory::open(&site.path("ensemble")).unwrap().settings().unwrap();
+    assert!(warnings.concat().contains("after # is part of the value"), "{warnings:?}");
+
+    site.edit("ensemble/zoo.cfg", "fast disk", "faster disk");
+    assert!(site.refresh().unwrap_err().text.contains("after # is part of the value"));
+}
+
 #[test]
 fn a_host_name_in_a_setting_is_left_to_the_members() {
     let site = Site::new();
