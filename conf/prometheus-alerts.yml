@@ -266,14 +266,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: a certificate of {{ $labels.store }} expires in {{ $value | humanizeDuration }}"
-          description: "Replace the key store. The quorum's stores are reloaded only with sslQuorumReloadCertFiles=true."
+          description: "Replace the key store, and run oxkeeper reload."
           runbook: "docs/routine/renew-certificates.md"
       - alert: OxkeeperCertificateExpiresNow
         expr: oxkeeper_certificate_expiry_timestamp_seconds - time() < 2 * 86400
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: a certificate of {{ $labels.store }} expires in {{ $value | humanizeDuration }}"
-          description: "Replace the key store. The quorum's stores are reloaded only with sslQuorumReloadCertFiles=true."
+          description: "Replace the key store, and run oxkeeper reload."
           runbook: "docs/routine/renew-certificates.md"
       - alert: OxkeeperClientCertificateExpiresSoon
         expr: oxkeeper_client_certificate_expiry_timestamp_seconds - time() < 14 * 86400
