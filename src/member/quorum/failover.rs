@@ -41,7 +41,7 @@ const SHORT_EPOCH: i64 = 10;
 /// After this many short epochs in a row, each further one doubles the leader timeout.
 const SHORT_EPOCHS_MAX: u32 = 3;
 /// The round trips and file writes between leaving one leader and the first renewal of the leases under the next.
-const STEPS_TO_REJOIN: i64 = 8;
+pub(in crate::member) const STEPS_TO_REJOIN: i64 = 8;
 
 /// The leader timeout that a member needs if a round trip and the write of a file together take `step_ms`.
 /// `longest_below` finds its longest session timeout below a limit.

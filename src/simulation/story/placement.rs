@@ -7,6 +7,7 @@ use super::{Server, Story};
 use crate::config::Config;
 use crate::member::{Mode, Settings};
 use crate::mutant::Mutant;
+use crate::simulation::delays::{Bandwidth, Bottleneck};
 use crate::simulation::driver::Latent;
 use crate::simulation::plan::Plan;
 use crate::telemetry::metrics::Provider;
@@ -319,6 +320,25 @@ fn place_2_an_election_that_would_outlast_a_client_is_not_begun() {
 
         story.wait(DELAY_MS + 2 * HAND_OVER_MS);
         assert_eq!(story.leader() == Server(2), is_kept, "{durable_step_ms}");
+        story.expect_connections(&clients);
+    }
+}
+
+#[test]
+fn place_2_a_long_queue_on_a_followers_link_prevents_the_hand_over_until_it_drains() {
+    for (wait_max_ms, is_kept) in [(20, false), (600, true)] {
+        let (mut story, clients) = begin_under_server_3(three_voters());
+        // A link that is always full delays each packet by its longest wait.
+        let bottleneck = Bottleneck::Downlink(1);
+        story.world.delays.bandwidth = Some(Bandwidth { bottleneck, bytes_per_second: 1, wait_max_ms });
+        story.wait(HAND_OVER_MS);
+        story.prefer("1", &THREE);
+
+        story.wait(DELAY_MS + 2 * HAND_OVER_MS);
+        assert_eq!(story.leader() == Server(2), is_kept, "{wait_max_ms}");
+
+        story.world.delays.bandwidth = None;
+        story.expect_leader(Server(0), 3 * DELAY_MS);
         story.expect_connections(&clients);
     }
 }

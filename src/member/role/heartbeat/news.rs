@@ -13,7 +13,7 @@ pub(in crate::member) struct LeaderNews {
     /// The shortest time in which a quorum has answered the leader.
     pub quorum_round_trip_ms: Option<i64>,
     /// The shortest time in which the leader has answered this member.
-    pub(super) round_trip_ms: Option<i64>,
+    pub round_trip_ms: Option<i64>,
     /// Set while the leader considers a hand-over.
     pub trial: Option<i64>,
     /// When the last confirmation arrived, and how long before it a quorum had last followed the leader.
