@@ -9,10 +9,11 @@ use crate::member::clients::Clients;
 use crate::member::quorum::Quorum;
 use crate::member::quorum::failover::STEPS_TO_REJOIN;
 
-/// `learning` is `None` on the leader itself.
+/// `learning` is `None` on the leader itself. `round_trip_ms` is the time that this member's heartbeats take now.
 pub(in crate::member) fn consent(
     trial: i64,
     learning: Option<&Learning>,
+    round_trip_ms: i64,
     clients: &Clients,
     quorum: &Quorum,
     settings: &Settings,
@@ -33,7 +34,6 @@ pub(in crate::member) fn consent(
 
     // A member that is behind must first catch up. If packets queue on its link, they may also do so at each step of
     // joining the successor, which the small packets of a rehearsal do not show.
-    let round_trip_ms = clients.leases.round_trip_ms();
     let queued_ms = learning.and_then(|it| it.news.round_trip_ms).map_or(0, |shortest_ms| round_trip_ms - shortest_ms);
     let lag_ms = round_trip_ms + quorum.disk.delay_ms() + STEPS_TO_REJOIN * queued_ms.max(0);
     let lacks_keeper_writes = learning.is_some_and(|it| it.has_keeper_writes) && !settings.prepares_keeper_writes();

@@ -11,9 +11,10 @@ use crate::simulation::world::World;
 
 /// The bandwidth that each narrow link has for heartbeats and the ordinary workload, beside that for the burst.
 const BACKGROUND_BYTES_PER_SECOND: i64 = 2_000;
-/// A hand-over has ended within this time, and so many round trips, after the last dial of its rehearsal.
-const HAND_OVER_MS: i64 = 500;
-const HAND_OVER_ROUND_TRIPS: i64 = 8;
+/// A hand-over has ended within this time, and so many round trips, after the last dial of its rehearsal. That includes the
+/// three heartbeats in which the members repeat their consent.
+const HAND_OVER_MS: i64 = 1_100;
+const HAND_OVER_ROUND_TRIPS: i64 = 9;
 
 /// Something stops, and its length is its delay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

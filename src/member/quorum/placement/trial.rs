@@ -4,7 +4,8 @@
 //!    says how long its clients can wait. Apache ZooKeeper and releases up to 1.4.0 do not reply.
 //! 2. All members rehearse the election. During a trial the observers do too, and the followers keep their ports open
 //!    for them.
-//! 3. A successor passes if every member could follow it before its clients' time is up.
+//! 3. The leader asks for the consents again, under a new number. A link that has begun to lag meanwhile then shows.
+//! 4. A successor passes if every member could follow it before its clients' time is up.
 
 use super::{Facts, Learner};
 use crate::consensus::extension::{Consent, Refusal};
@@ -26,9 +27,11 @@ pub(super) enum Progress<'a> {
 pub(super) struct Trial {
     me: ServerId,
     unit_ms: i64,
-    began_ms: i64,
+    /// When the leader last asked for the consents.
+    asked_ms: i64,
     /// When the rehearsal was requested.
     requested_ms: Option<i64>,
+    has_asked_again: bool,
     consents: BTreeMap<LinkId, Consent>,
     observers_parts: BTreeMap<LinkId, RehearsalReport>,
 }
@@ -36,11 +39,11 @@ pub(super) struct Trial {
 impl Trial {
     pub(super) fn new(me: ServerId, unit_ms: i64, now_ms: i64) -> Trial {
         let (consents, observers_parts) = Default::default();
-        Trial { me, unit_ms, began_ms: now_ms, requested_ms: None, consents, observers_parts }
+        Trial { me, unit_ms, asked_ms: now_ms, requested_ms: None, has_asked_again: false, consents, observers_parts }
     }
 
     pub(super) fn number(&self) -> i64 {
-        self.began_ms
+        self.asked_ms
     }
 
     pub(super) fn note_consent(&mut self, link: LinkId, consent: Consent) {
@@ -59,8 +62,8 @@ impl Trial {
         }
 
         if let Some(Learner { id, .. }) = facts.learners.iter().find(|it| !self.consents.contains_key(&it.link)) {
-            let why = || format!("server.{id} has not agreed; it must run release 2.0 or later");
-            let is_overdue = now_ms - self.began_ms >= CONSENT_UNITS * self.unit_ms;
+            let why = || format!("server.{id} has not agreed; it must run release 2.0 or later, and must not lag");
+            let is_overdue = now_ms - self.asked_ms >= CONSENT_UNITS * self.unit_ms;
             return if is_overdue { Progress::Failed(why()) } else { Progress::Waits };
         }
         if facts.consent.is_none() {
@@ -77,7 +80,12 @@ impl Trial {
             Some((round, rehearsal))
                 if rehearsal.age_ms <= waited_ms && self.have_observers_finished(*round, facts) =>
             {
-                Progress::Rehearsed(rehearsal)
+                if std::mem::replace(&mut self.has_asked_again, true) {
+                    return Progress::Rehearsed(rehearsal);
+                }
+                self.asked_ms = now_ms;
+                self.consents.clear();
+                Progress::Waits
             }
             _ if waited_ms >= WAIT_UNITS * self.unit_ms => {
                 Progress::Failed("not all members have finished the rehearsal".into())

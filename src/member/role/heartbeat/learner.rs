@@ -64,11 +64,12 @@ impl Learning {
         // A heartbeat that is still unanswered shows a new lag one round trip sooner. If the cause is a frozen leader
         // instead, that leader does not pass the request for a longer timeout on.
         let waited_ms = leases.answered_ms().map_or(0, |ms| cx.now.ms() - ms - 2 * cx.settings.health.heartbeat_ms);
-        let timeout_ms = quorum.leader_timeout_for(leases.round_trip_ms().max(waited_ms), leases, cx.settings);
+        let round_trip_ms = leases.round_trip_ms().max(waited_ms);
+        let timeout_ms = quorum.leader_timeout_for(round_trip_ms, leases, cx.settings);
 
         let mut fields = vec![Field::LeaderTimeout(timeout_ms), Field::Heartbeat(heartbeat)];
         if let Some(trial) = self.news.trial {
-            fields.push(Field::Consent(consent(trial, Some(self), clients, quorum, cx.settings)));
+            fields.push(Field::Consent(consent(trial, Some(self), round_trip_ms, clients, quorum, cx.settings)));
             // A voter reports its part on the election port.
             fields.extend(self.learner.observes().then(|| Field::Rehearsal(quorum.rehearser.report().into())));
         }

@@ -28,7 +28,7 @@ impl View<'_> {
             learners: leading.learners.links().filter_map(|link| self.learner_on(link, leading)).collect(),
             is_healthy: !quorum.vitals.is_sick(quorum.me),
             awaits_predecessor: clients.succession.awaits_predecessor(self.status.epoch(), now.ms()),
-            consent: trial.map(|trial| consent(trial, None, clients, quorum, settings)),
+            consent: trial.map(|trial| consent(trial, None, clients.leases.round_trip_ms(), clients, quorum, settings)),
             rehearsal: trial.and_then(|_| quorum.rehearser.finished_round(now)),
         })
     }
