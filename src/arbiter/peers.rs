@@ -220,12 +220,21 @@ impl Arbiter {
     }
 
     /// Applies the rules to the latest summaries. Must not run during a sync. Returns whether this member's vote or
-    /// summary has changed.
+    /// summary has changed, so that the election must begin a new round.
     pub(crate) fn review(&mut self, facts: &Facts<'_>) -> bool {
         if self.peers.is_empty() && self.position == Position::default() {
             return false;
         }
-        let face = |it: &Arbiter| (it.allegiance(), it.standing(), it.vote(facts.last));
+        let face = |it: &Arbiter| {
+            (
+                it.position.stance,
+                it.position.voids,
+                it.standing(),
+                it.state.lineage.generation(),
+                it.choice(),
+                it.vote(facts.last),
+            )
+        };
         let before = face(self);
 
         for peer in self.peers.values_mut() {
@@ -244,26 +253,6 @@ impl Arbiter {
             self.save();
         }
         has_changed
-    }
-
-    /// [`Arbiter::review`] while this member votes for `candidate`. Returns whether a new round must withdraw that vote.
-    ///
-    /// A new round makes all voters forget their votes, and the near ones may decide before a far one has repeated its own.
-    /// So a member that only learns of its lost transactions stays in its round: the far voter may have their last copy.
-    /// Its vote can stay, because a leader compares its followers with its true rank.
-    pub(crate) fn review_vote(&mut self, facts: &Facts<'_>, candidate: ServerId) -> bool {
-        let allegiance = self.allegiance();
-        let was_intact = self.standing() == Standing::Intact;
-        let was_shunned = self.shuns(candidate);
-
-        let has_changed = self.review(facts);
-        let has_only_lost = was_intact && self.standing() == Standing::Incomplete && self.allegiance() == allegiance;
-        (has_changed && !has_only_lost) || (!was_shunned && self.shuns(candidate))
-    }
-
-    /// What decides whose history this member supports.
-    fn allegiance(&self) -> (Stance, i64, i64, Option<bool>) {
-        (self.position.stance, self.position.voids, self.state.lineage.generation(), self.choice())
     }
 
     fn present_peers(&self) -> impl Iterator<Item = &Peer> {

@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const FINALIZE_WAIT_MS: i64 = 200;
 /// How long a leader that has stepped down for a chosen successor or for a newer log votes for that server, in ms.
 const NOMINATION_MS: i64 = 1_000;
+/// How long a decision waits for a vote for a newer log to be repeated in the current round, in ms.
+const REPETITION_MS: i64 = 1_000;
 /// The longest resend interval of a server that stands back. The answers show which Java servers still run.
 const STANDING_BACK_REPEAT_MS: i64 = 500;
 /// The most servers outside the configuration that are notified when a leader is elected. Any others learn of the
@@ -89,6 +91,8 @@ struct Search {
     nominee: Option<(ServerId, i64)>,
     /// The vote of [`Election::await_vote`], and until when this server casts it.
     awaited: Option<(Vote, i64)>,
+    /// The vote for the newest log that has arrived in any round, and until when no older log wins without all voters.
+    newest: Option<(Vote, i64)>,
 }
 
 /// The election of one server, over all its rounds.
@@ -201,6 +205,7 @@ impl Election {
             unreachable: BTreeSet::new(),
             nominee: self.nominee.take().map(|id| (id, now_ms.saturating_add(NOMINATION_MS))),
             awaited: self.awaited.take().map(|vote| (vote, now_ms.saturating_add(NOMINATION_MS))),
+            newest: None,
         });
         self.begin(self.round, now_ms);
         self.notify_voters(out);
@@ -522,13 +527,17 @@ impl Election {
         };
         search.has_received = true;
         search.unreachable.remove(&from);
+        let is_newest = search.newest.is_none_or(|(newest, _)| !is_as_long(&newest, &notification.vote));
+        if notification.state == PeerState::Looking && is_newest && self.membership.may_lead(notification.vote.leader) {
+            search.newest = Some((notification.vote, now_ms.saturating_add(REPETITION_MS)));
+        }
         if notification.state == PeerState::Looking && notification.vote.round < self.round {
             if is_voter {
                 let proposal = search.proposal;
                 if self.should_answer(from, notification.vote, now_ms) {
                     out.push(Output::Send(from, self.notification(PeerState::Looking, proposal)));
                 }
-                return;
+                return self.count(now_ms);
             }
             // A non-voter adopts the voters' round, even a lower one. A proposed configuration that it has not received
             // may make it a voter, so they may need its vote.
@@ -657,8 +666,12 @@ impl Election {
             // No better vote can arrive. The first election still waits, because members that start together briefly
             // refuse connections and so appear unreachable.
             search.final_at_ms = Some(now_ms);
-        } else if search.final_at_ms.is_none() {
-            search.final_at_ms = Some(now_ms.saturating_add(FINALIZE_WAIT_MS));
+        } else {
+            // A vote of an earlier round does not count, and a far voter needs a round trip to repeat it. If a near voter
+            // has lost writes, the far one may have their only copy.
+            let usual_ms = search.final_at_ms.unwrap_or(now_ms.saturating_add(FINALIZE_WAIT_MS));
+            let newer = search.newest.filter(|(newest, _)| !is_as_long(&search.proposal, newest));
+            search.final_at_ms = Some(newer.map_or(usual_ms, |(_, until_ms)| until_ms.max(usual_ms)));
         }
     }
 

@@ -314,7 +314,10 @@ impl Quorum {
     /// Returns whether the summaries of its peers have changed the vote of this LOOKING member.
     pub(in crate::member) fn review_vote(&mut self, extent: Extent, cx: &mut Context<impl SharedTree>) -> bool {
         let candidate = self.election.vote().leader;
-        self.arbitrate(extent, cx, |arbiter, facts| arbiter.review_vote(facts, candidate))
+        self.arbitrate(extent, cx, |arbiter, facts| {
+            let was_shunned = arbiter.shuns(candidate);
+            arbiter.review(facts) || (!was_shunned && arbiter.shuns(candidate))
+        })
     }
 }
 

@@ -78,6 +78,37 @@ fn a_server_that_has_joined_a_designated_leader_does_not_wait_in_its_next_electi
     assert_eq!(election.deadline_ms(), Some(1_005));
 }
 
+fn newer(round: i64) -> Notification {
+    Notification::new(PeerState::Looking, Vote { leader: 1, zxid: Zxid(1), round, epoch: 0 }, THREE)
+}
+
+#[test]
+fn a_decision_waits_for_the_repetition_of_a_vote_for_a_newer_log() {
+    for votes in [[(1, newer(1)), (2, looking(3, 2))], [(2, looking(3, 2)), (1, newer(1))]] {
+        let (mut election, mut out) = (supported(), Vec::new());
+        votes.iter().for_each(|(from, vote)| election.receive(*from, vote, 10, &mut out));
+        election.tick(REPETITION_MS, &mut out);
+        assert_eq!(election.state(), PeerState::Looking);
+
+        election.receive(1, &newer(2), REPETITION_MS, &mut out);
+        election.tick(REPETITION_MS + FINALIZE_WAIT_MS, &mut out);
+        assert_eq!((election.state(), election.vote().leader), (PeerState::Following, 1));
+    }
+}
+
+#[test]
+fn only_a_newer_log_delays_the_decision_and_only_once() {
+    for (earlier, decided_at_ms) in [(looking(1, 1), FINALIZE_WAIT_MS), (newer(1), REPETITION_MS)] {
+        let (mut election, mut out) = (supported(), Vec::new());
+        election.receive(2, &looking(3, 2), 0, &mut out);
+        election.receive(1, &earlier, 0, &mut out);
+        election.receive(1, &earlier, decided_at_ms - 1, &mut out);
+
+        election.tick(decided_at_ms, &mut out);
+        assert_eq!(election.state(), PeerState::Leading);
+    }
+}
+
 #[test]
 fn a_non_voter_asks_again_soon_when_it_first_hears_of_a_leader() {
     let mut election = Election::new(4, Membership::parse(THREE.as_bytes()).unwrap(), Pauses::default());

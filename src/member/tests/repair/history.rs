@@ -139,22 +139,6 @@ fn a_peer_of_the_same_history_reveals_a_rollback() {
     }
 }
 
-/// In a new round, the near voters would forget the vote of a far one, and elect an older log before it is repeated.
-#[test]
-fn a_member_that_learns_of_its_rollback_stays_in_the_round_of_the_newer_log() {
-    // In epoch 2 the member has no transaction, so the rollback also lowers the epoch of its own vote.
-    for (epoch, newer) in [(1, peer(OURS, &[6])), (2, peer(OURS, &[5, 1]))] {
-        let mut world = member(|_| {}).with(|setup| setup.epochs = Epochs { accepted: epoch, current: epoch }).start();
-        let round = world.quorum().election.vote().round;
-
-        assert_eq!(stands(&mut world, 2, &Summary { acknowledged: newer.rank.1, ..newer }), 2);
-        assert_eq!(world.quorum().election.vote().round, round);
-
-        assert_eq!(stands(&mut world, 2, &peer(FOREIGN, &[9, 9])), 1);
-        assert!(world.quorum().election.vote().round > round, "a vote for a refused candidate is withdrawn");
-    }
-}
-
 #[test]
 fn a_clone_with_another_leader_of_the_same_epoch_reveals_no_rollback() {
     for (time_ms, is_incomplete) in [(OURS, true), (FOREIGN, false)] {
