@@ -31,11 +31,6 @@ impl PreferredLeaders {
         }
     }
 
-    /// Whether this server, as the leader, may hand over because of its list.
-    pub(super) fn lists_only_others(&self, n: usize) -> bool {
-        !self.0[n].is_empty() && !self.0[n].contains(&(n as ServerId + 1))
-    }
-
     pub(super) fn configure(&self, n: usize, settings: &mut Settings) {
         settings.preference.voters.clone_from(&self.0[n]);
         settings.preference.delay_ms = DELAY_MS;

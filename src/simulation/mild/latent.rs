@@ -8,8 +8,8 @@ use crate::simulation::driver::{Death, Latent, Node, Task};
 use crate::simulation::phases::{Run, Stuck};
 use crate::simulation::world::World;
 
-/// The epoch in which a latent trouble began. `None` if its leader was about to hand over to a preferred voter.
-pub(super) struct LatentSince(Option<i64>);
+/// The epoch in which a latent trouble began.
+pub(super) struct LatentSince(i64);
 
 impl World {
     pub(super) fn begin_latent_trouble(&mut self, plan: &MildPlan) -> Option<LatentSince> {
@@ -42,15 +42,16 @@ impl World {
         if self.chance(0.5) {
             self.later(leader, 0, 1_000, Task::Rehearse);
         }
-        let hands_over = self.plan.preferred_leaders.as_ref().is_some_and(|lists| lists.lists_only_others(leader));
-        Some(LatentSince((!hands_over).then_some(epoch)))
+        Some(LatentSince(epoch))
     }
 
     pub(super) fn end_latent_trouble(&mut self, LatentSince(epoch): LatentSince) {
         self.nodes.iter_mut().for_each(|node| node.latent = None);
         self.journal.announce(self.now, format_args!("TROUBLE ends: the latent one"));
 
-        let Some(epoch) = epoch else { return };
+        if self.history.handed_over.contains(&epoch) {
+            return;
+        }
         let has_left = self.nodes.iter().position(|node| node.process.as_ref().is_none_or(|p| p.epoch() != epoch));
         if let Some(n) = has_left {
             self.fail(n, "SICK-4: has left its leader, although a follower could not take part in an election");
