@@ -25,6 +25,22 @@ impl Check<'_> {
         }
     }
 
+    /// A follower can record a conditional COMMIT that it has met before any member applies it. If the follower and its
+    /// leader are a quorum that has logged the transactions, they are committed from now on.
+    pub(super) fn commit_conditionally(&mut self, p: &Process, zxid: Zxid) {
+        let is_current = p.is_in_epoch() && i64::from(zxid.epoch()) == p.epoch();
+        let pair = [p.n, self.history.newest_leader()];
+        let has = |id: ServerId| pair.contains(&(id as usize - 1)) && self.state.files[id as usize - 1].has_had(zxid);
+        if p.is_leader || !is_current || !self.history.has_quorum(zxid, has) {
+            return;
+        }
+
+        for at in self.history.committed.len()..self.state.files[p.n].count_until(zxid) {
+            let (zxid, record) = self.state.files[p.n].transactions[at].clone();
+            self.history.commit(at, zxid, &record, p.n, Some(p.epoch()));
+        }
+    }
+
     fn conditional_commit(&mut self, p: &mut Process, id: LinkId, learner: usize, zxid: Zxid) {
         self.reach(Situation::ConditionalCommit);
         p.role.conditions.insert(learner, zxid);

@@ -271,6 +271,9 @@ impl Check<'_> {
         let is_logged = zxid <= durable || !p.is_in_epoch();
         self.rule(n, is_logged, format_args!("D1: records {zxid} as committed, and its disk ends at {durable}"));
 
+        if !self.history.is_committed(zxid) {
+            self.commit_conditionally(p, zxid);
+        }
         if !self.history.is_committed(zxid) && zxid != Zxid::ZERO && !self.nodes[n].is_misconfigured {
             self.fail(n, format_args!("H3: records {zxid} as committed"));
         }
