@@ -34,6 +34,7 @@ impl Check<'_> {
 
         self.state.may_doubt[n] &= has_trace;
         self.state.may_expect_standalone[n] = false;
+        self.state.files[n].may_have_standalone_write = false;
     }
 
     /// A leader or an observer master sends a packet.

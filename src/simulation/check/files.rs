@@ -87,6 +87,8 @@ pub(crate) struct Files {
     pub(super) kept: Option<Transaction>,
     /// The last write of a standalone server to these files.
     pub(super) standalone_write: Option<Transaction>,
+    /// The files were damaged after such a write, which may have survived. The member has not served since.
+    pub(super) may_have_standalone_write: bool,
     /// The operator has chosen other data.
     pub(super) may_yield: bool,
     /// An acknowledged write that was in these files when the member dropped it.

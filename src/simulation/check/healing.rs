@@ -119,6 +119,7 @@ impl Check<'_> {
                 files.is_damaged = true;
                 files.has_old_damage = true;
                 files.dropped = None;
+                files.may_have_standalone_write |= files.standalone_write.is_some();
                 self.loses_standalone_writes(n);
             }
             Harm::OldData => {

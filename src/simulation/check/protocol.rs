@@ -486,7 +486,8 @@ impl Check<'_> {
         }
         if is_first && vote.leader == p.id() && p.active().is_some_and(|all| all.voters().any(|it| it.id == p.id())) {
             let (last, files) = (p.role.last, &self.state.files[p.n]);
-            let has_standalone = self.state.files.iter().any(|it| it.standalone_write.is_some());
+            let has_standalone =
+                self.state.files.iter().any(|it| it.standalone_write.is_some() || it.may_have_standalone_write);
             let waits = vote.epoch < 0 && (has_standalone || self.state.may_expect_standalone[p.n]);
             if files.is_lost {
                 return self.rule(p.n, vote.zxid == Zxid(-1), format_args!("H1: votes, and has lost its data"));
