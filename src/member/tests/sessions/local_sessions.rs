@@ -1,9 +1,19 @@
 //! Local sessions and read-only mode.
 
 use super::*;
+use crate::consensus::election;
 
 fn with_local_sessions(upgrades_sessions: bool) -> Setup {
     Setup { local_sessions: true, upgrades_sessions, ..Setup::ensemble(&[1], &[]) }
+}
+
+/// Ends the role of a sole voter. Its election gets a second voter, or it would lead again at once.
+fn lose_quorum(world: &mut World) {
+    let voters = election::Membership::parse(servers(&[1, 2], &[], 0).as_bytes()).unwrap();
+    world.quorum().election.install(voters, Zxid::ZERO, 0, 0, &mut Vec::new());
+
+    world.member.ending = Some(Ending { why: "the test ends the role".into(), pause_ms: 0 });
+    world.input(Input::Timeout);
 }
 
 /// A member of three that has found no leader for as long as read-only mode waits.
@@ -181,8 +191,7 @@ fn read_only_mode_resumes_no_global_session_and_ends_with_an_election() {
     assert_eq!(answer[40], 0, "there is a leader");
     world.create(client, 1, "/e", 1);
     assert_eq!(only_error(&mut world, client), ErrorCode::OK);
-    world.member.ending = Some(Ending { why: "the test ends the role".into(), pause_ms: 0 });
-    world.input(Input::Timeout);
+    lose_quorum(&mut world);
     assert_eq!(world.member.role.history().newest(), z(2));
     world.advance(100);
     world.wake();
@@ -200,8 +209,7 @@ fn read_only_mode_resumes_no_global_session_and_ends_with_an_election() {
 #[test]
 fn read_only_mode_accepts_a_client_that_has_seen_the_start_of_an_idle_epoch() {
     let mut world = with_local_sessions(true).with(|setup| setup.member.read_only_after_ms = Some(100)).lead();
-    world.member.ending = Some(Ending { why: "the test ends the role".into(), pause_ms: 0 });
-    world.input(Input::Timeout);
+    lose_quorum(&mut world);
     world.advance(100);
     world.wake();
     assert_eq!(world.status.mode, Mode::ReadOnly);
