@@ -405,8 +405,9 @@ super::accepted_table::with_further_keys! {
         "Enable the admin command log_level.";
     admin_require_administrator: bool = Key::prop("admin.requireAdministrator", Truth, "false", Now),
         "Restrict the privileged commands of the admin port to the super user, and to digest or ip identities to \
-         which the ACL of / grants ADMIN. Without it, that applies only to callers that are not on a member's host. \
-         While / has its open ACL, any client can add itself to it.";
+         which the ACL of / grants ADMIN. Without it, that applies only to callers that are not on a member's host, \
+         and they may still run snapshot and restore as far as the ACLs allow. While / has its open ACL, any client \
+         can add itself to it.";
     setup_stage: Option<u16> = Key::prop("setup.stage", Int, "", Now),
         "Written by oxkeeper setup for an adopted ensemble. The status report has it, so that no member skips a stage. \
          With it, a reconfig that takes the client address out of the server's line closes that port.";
