@@ -146,6 +146,10 @@ impl World {
     pub(super) fn results(&mut self, client: Client) -> Vec<(i32, ErrorCode)> {
         self.replies(client).iter().map(|reply| (reply.xid, reply.err)).collect()
     }
+
+    pub(super) fn results_without_pings(&mut self, client: Client) -> Vec<(i32, ErrorCode)> {
+        self.results(client).into_iter().filter(|(xid, _)| *xid != -2).collect()
+    }
 }
 
 pub(super) fn connect_request(session_id: SessionId, last_zxid_seen: i64) -> Vec<u8> {

@@ -432,7 +432,7 @@ fn a_standalone_server_reports_a_hung_disk_and_keeps_its_clients() {
     world.send(client, -2, OpCode::PING, &Raw(Vec::new()));
     world.settle();
     assert!(!is_sick(&world, 0, Cause::Disk));
-    assert!(world.results(client).contains(&(1, ErrorCode::OK)));
+    assert_eq!(world.results_without_pings(client), [(1, ErrorCode::OK)]);
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn a_stopping_standalone_server_answers_the_writes_that_it_has_taken() {
     assert!(world.status.is_stopping && !has_stopped(&world));
     world.send(client, -2, OpCode::PING, &Raw(Vec::new()));
     world.settle();
-    assert!(world.results(client).contains(&(1, ErrorCode::OK)));
+    assert_eq!(world.results_without_pings(client), [(1, ErrorCode::OK)]);
     assert!(has_stopped(&world) && world.is_closed(client) && !world.has_node("/late"));
 }
 
