@@ -77,9 +77,9 @@ impl Ballots {
         ballot.state == PeerState::Looking && before.is_none_or(|before| before.state != PeerState::Looking)
     }
 
-    /// Records the vote of a FOLLOWING or LEADING server, and returns whether it is a new one.
-    pub(super) fn put_settled(&mut self, from: ServerId, ballot: Ballot) -> bool {
-        self.settled.insert(from, ballot).is_none_or(|before| before.vote != ballot.vote)
+    /// Records the vote of a FOLLOWING or LEADING server.
+    pub(super) fn put_settled(&mut self, from: ServerId, ballot: Ballot) {
+        self.settled.insert(from, ballot);
     }
 
     /// The latest vote of a server in this election.

@@ -287,6 +287,27 @@ fn an_observer_follows_the_leader_it_has_lost_only_if_that_one_leads_again() {
     }
 }
 
+/// Java voters tell an observer nothing unless it asks. Each answer with another round brings its next question forward.
+#[test]
+fn an_observer_keeps_asking_java_voters_twice_a_second() {
+    let (mut four, mut out) = (election(4, &[1, 2, 3]), Vec::new());
+    four.look(Zxid(7), 1, 0, &mut out);
+
+    let mut now = 0;
+    for question in 0..40 {
+        if question < 20 {
+            four.receive(1, &notification(PeerState::Looking, 1, 7, 1, 1), now, &mut out);
+            four.receive(2, &notification(PeerState::Looking, 2, 7, 5, 1), now, &mut out);
+        }
+
+        let due = four.deadline_ms().unwrap();
+        assert!(due - now <= 500, "it waits for {} ms", due - now);
+        now = due;
+        four.tick(now, &mut out);
+    }
+    assert_eq!(decided(&out), None);
+}
+
 #[test]
 fn a_quorum_after_a_long_wait_brings_the_deadline_forward() {
     let (mut one, mut out) = (election(1, &[1, 2, 3]), Vec::new());

@@ -16,8 +16,9 @@ const FINALIZE_WAIT_MS: i64 = 200;
 const NOMINATION_MS: i64 = 1_000;
 /// How long a decision waits for a vote for a newer log to be repeated in the current round, in ms.
 const REPETITION_MS: i64 = 1_000;
-/// The longest resend interval of a server that stands back. The answers show which Java servers still run.
-const STANDING_BACK_REPEAT_MS: i64 = 500;
+/// The longest resend interval of an observer, and of a voter that stands back. Only the answers of Java servers show
+/// whether they run, and whom they have elected.
+const NON_CANDIDATE_REPEAT_MS: i64 = 500;
 /// The most servers outside the configuration that are notified when a leader is elected. Any others learn of the
 /// leader when they resend their notification. Also the most servers whose different configuration is reported.
 const NON_VOTERS_MAX: usize = 64;
@@ -465,8 +466,8 @@ impl Election {
         // lower.
         let longest = if alternates {
             self.pauses.max_ms.clamp(*ROUND_INTERVAL_MS.start(), *ROUND_INTERVAL_MS.end())
-        } else if self.stands_back {
-            self.pauses.max_ms.min(STANDING_BACK_REPEAT_MS)
+        } else if self.stands_back || !self.membership.is_voter(self.me) {
+            self.pauses.max_ms.min(NON_CANDIDATE_REPEAT_MS)
         } else {
             self.pauses.max_ms
         };
@@ -552,7 +553,7 @@ impl Election {
         let ballot = Ballot { state: notification.state, vote: notification.vote, version: notification.version };
         match notification.state {
             PeerState::Looking => self.on_looking_vote(from, ballot, now_ms, out),
-            PeerState::Following | PeerState::Leading => self.on_settled_vote(from, ballot, now_ms, out),
+            PeerState::Following | PeerState::Leading => self.on_settled_vote(from, ballot, out),
             PeerState::Observing => {}
         }
     }
@@ -622,17 +623,12 @@ impl Election {
     }
 
     /// Handles a FOLLOWING or LEADING vote. Joins that leader if a quorum supports it and it reports LEADING itself.
-    fn on_settled_vote(&mut self, from: ServerId, ballot: Ballot, now_ms: i64, out: &mut Vec<Output>) {
+    fn on_settled_vote(&mut self, from: ServerId, ballot: Ballot, out: &mut Vec<Output>) {
         let Some(search) = &mut self.search else { return };
         if ballot.vote.round == self.round {
             search.ballots.put(from, ballot);
         }
-        let is_new = search.ballots.put_settled(from, ballot);
-        if is_new && !self.membership.is_voter(self.me) {
-            // The election is over, but a voter that has restarted does not know that this server waits for its answer.
-            search.repeat_ms = self.pauses.min_ms;
-            search.repeat_at_ms = search.repeat_at_ms.min(now_ms.saturating_add(self.pauses.min_ms));
-        }
+        search.ballots.put_settled(from, ballot);
         let led = search.ballots.is_led(&ballot, &self.membership, self.me, self.round, search.proposal);
         // The other of two voters leads alone with its oracle's permission, and this server's oracle denies permission.
         let yields = ballot.state == PeerState::Leading

@@ -110,25 +110,6 @@ fn only_a_newer_log_delays_the_decision_and_only_once() {
 }
 
 #[test]
-fn a_non_voter_asks_again_soon_when_it_first_hears_of_a_leader() {
-    let mut election = Election::new(4, Membership::parse(THREE.as_bytes()).unwrap(), Pauses::default());
-    election.look(Zxid::ZERO, 0, 0, &mut Vec::new());
-    let resend = |election: &mut Election| {
-        let now_ms = election.deadline_ms().unwrap();
-        election.tick(now_ms, &mut Vec::new());
-        now_ms
-    };
-    let leading = Notification { state: PeerState::Leading, ..looking(3, 1) };
-
-    let now_ms = (0..8).map(|_| resend(&mut election)).max().unwrap();
-    election.receive(3, &leading, now_ms, &mut Vec::new());
-    assert_eq!(resend(&mut election), now_ms + 200);
-
-    election.receive(3, &leading, now_ms + 200, &mut Vec::new());
-    assert_eq!(resend(&mut election), now_ms + 600);
-}
-
-#[test]
 fn bounded_a_member_with_a_leader_parses_no_configuration_that_is_much_longer_than_its_own() {
     for (has_leader, lines, is_parsed) in [(true, 1, true), (true, 1_000, false), (false, 1_000, true)] {
         let (mut election, mut out) = (supported(), Vec::new());
