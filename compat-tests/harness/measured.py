@@ -251,8 +251,10 @@ def install(options: argparse.Namespace) -> dict[str, list[str]]:
 class Servers:
     """Creates targets from the commands of `install`. A round trip between the members of ensembles needs `sandbox.enter`."""
 
-    def __init__(self, commands: dict[str, list[str]], directory: str, disks: Site = EMPTY_SITE, round_trip_ms: float = 0) -> None:
+    def __init__(self, commands: dict[str, list[str]], directory: str, disks: Site = EMPTY_SITE, round_trip_ms: float = 0,
+                 oxkeeper_settings: Mapping[str, object] | None = None) -> None:
         self.commands = commands
+        self.oxkeeper_settings = oxkeeper_settings or {}
         self.directory = directory
         self.disks = disks
         self.round_trip_ms = round_trip_ms
@@ -273,6 +275,8 @@ class Servers:
         members = [server(kind, command, self.directory, environment) for _ in range(count + observers)]
         for number, member in enumerate(members, 1):
             self.disks.equip(number, member, stack)
+            if kind == "oxkeeper":
+                member.settings.update(self.oxkeeper_settings)
         if self.round_trip_ms and len(members) > 1:
             stack.enter_context(distance.spread(members, self.round_trip_ms))
         return stack.enter_context(Target(members, observers))

@@ -585,6 +585,9 @@ super::accepted_table::with_further_keys! {
     hold_clients_enabled: bool = Key::prop("holdClients.enabled", Truth, "true", Now),
         "Keep clients connected while a new leader is elected, for up to 60 % of their session timeout. With false, \
          every election disconnects them, as in Apache ZooKeeper.";
+    follower_commit_enabled: bool = Key::prop("followerCommit.enabled", Truth, "false", Now),
+        "With three voters that all have this key, let a follower commit a write by itself, one round trip sooner. A \
+         client must then call sync before it reads that write through another member.";
     failover_leader_timeout_ms: i32 = Key::prop("failover.leaderTimeoutMs", IntOrDefault, "0", Now).unit(Milliseconds)
         .bound(AtLeast(0)).otherwise("0: a tenth of syncLimit, at least 1000"),
         "How long the leader may be silent before a quorum of Oxkeeper followers replaces it. Values below 100 count as \

@@ -95,7 +95,7 @@ pub(crate) enum Field {
     LogsTimeouts,
     /// In an announcement: the sender accepts an ACK or a COMMIT that stands for several transactions.
     Cumulative,
-    /// In an announcement: the sender accepts conditional COMMITs. Releases up to 1.4.0 do not.
+    /// In an announcement: the sender has `followerCommit.enabled`. Release 2.0.0 always sends it.
     ConditionalCommits,
     /// In a learner's announcement: it holds client connections, which a SNAP sync would close.
     HoldsClients,

@@ -81,11 +81,10 @@ pub(crate) struct Settings {
     pub session_timeout_max_ms: i32,
     /// Whether the peer extension is announced. Only simulated members lack it, as stand-ins for Apache ZooKeeper.
     pub has_extension: bool,
-    /// Whether the extension includes cumulative ACKs and COMMITs, and conditional COMMITs. The simulator turns this off to
-    /// model older releases.
+    /// Whether the extension includes cumulative ACKs and COMMITs. The simulator turns this off to model older releases.
     pub is_cumulative: bool,
-    /// A leader sends conditional COMMITs wherever they are safe. Only the simulator sets it, whose disks are rarely even.
-    pub always_commits_early: bool,
+    /// `followerCommit.enabled`.
+    pub follower_commit: bool,
     /// The time between two checks of Zab's timeouts.
     pub check_interval_ms: i64,
     /// How long a learner tries to connect (`connectToLearnerMasterLimit`).
@@ -185,7 +184,7 @@ impl Settings {
             session_timeout_max_ms: config.max_session_timeout_ms,
             has_extension: true,
             is_cumulative: true,
-            always_commits_early: false,
+            follower_commit: config.follower_commit_enabled,
             check_interval_ms: (tick_ms / 4).clamp(5, 500),
             // An unreachable leader waits for `initLimit` too. Learners that gave up at the same moment would elect it again.
             connect_timeout_ms: Some(config.connect_to_learner_master_limit_ticks)

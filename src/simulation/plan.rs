@@ -244,7 +244,7 @@ impl Plan {
         let mut settings = draw_settings(random, &config);
         settings.oracle = has_oracle;
         settings.keeper_extensions = seed % 3 == 2;
-        settings.always_commits_early = seed % 7 < 4;
+        settings.follower_commit = seed % 7 < 4;
         settings.observer_masters = (observers > 0 || reconfigures) && random.random_bool(0.5);
         let linearizable = if is_standalone { 0 } else { one_of(random, [0, 0, 3, 6]) };
         let policy = Policy::default();
@@ -311,7 +311,8 @@ impl Plan {
 
     pub(super) fn member_settings(&self, n: usize) -> Settings {
         let (has_extension, is_cumulative) = (self.stock_servers >> n & 1 == 0, self.older_servers >> n & 1 == 0);
-        let mut settings = Settings { has_extension, is_cumulative, ..self.settings.clone() };
+        let follower_commit = self.settings.follower_commit && is_cumulative;
+        let mut settings = Settings { has_extension, is_cumulative, follower_commit, ..self.settings.clone() };
 
         if let Some(lists) = &self.preferred_leaders {
             lists.configure(n, &mut settings);

@@ -15,7 +15,7 @@ OWN_WATCHES = 100
 CLOUD = "--disk cloud"
 ROUND_TRIP_MS = 20
 # A single writer makes fewer than 50 writes a second there, so the turns are longer.
-DISTANCE = f"--round-trip-ms {ROUND_TRIP_MS} --seconds 5"
+DISTANCE = f"--round-trip-ms {ROUND_TRIP_MS} --seconds 5 --follower-commit"
 
 # The names of rows in the other benchmarks, and their labels in the manual.
 ENSEMBLE = {"ensemble-open": "open loop, 90 % reads, 100 sessions"}

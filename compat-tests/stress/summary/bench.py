@@ -79,6 +79,7 @@ def arguments() -> tuple[argparse.Namespace, list[Row]]:
     parser.add_argument("--json", type=Path, metavar="FILE", default=ROOT / "target/bench-summary.json",
                         help="written after each turn (target/bench-summary.json)")
     parser.add_argument("--dir", type=Path, default=ROOT / "target/bench-data", help="parent of the data directories (target/bench-data)")
+    parser.add_argument("--follower-commit", action="store_true", help="give Oxkeeper followerCommit.enabled=true")
     disks.add_arguments(parser)
     delay.add_arguments(parser, f"{WAN_ROUND_TRIP_MS} in the group 'wan', and no delay elsewhere")
     parser.set_defaults(**(QUICK if parser.parse_intermixed_args().quick else DEFAULTS))
@@ -122,7 +123,8 @@ def main() -> int:
         parent.mkdir(parents=True, exist_ok=True)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="summary-", dir=options.dir.resolve()) as directory:
-        servers = Servers(commands, directory, site, options.round_trip_ms)
+        settings = {"followerCommit.enabled": "true"} if options.follower_commit else {}
+        servers = Servers(commands, directory, site, options.round_trip_ms, settings)
         results = Results(options.json, options.nodes, {
             "machine": machine(), "versions": servers.versions(), "load_average_before": load_average,
             **{name: getattr(options, name) for name in (*DEFAULTS, "quick", "disk", "file_system", "round_trip_ms")}})

@@ -4,7 +4,6 @@
 //! At NEWLEADER, the learner makes the synchronized history durable, then `currentEpoch`, and only then sends the ACK
 //! (D3). It acknowledges a proposal only after that ACK, and only when the proposal is durable (D2).
 
-use super::conditions::Conditions;
 use super::observer_master::Observers;
 use super::{Encoder, History, LinkId, Output, PROTOCOL, Packet, Plan, Rejection, ServerId, Times, Violation, kind};
 use crate::disk::{EpochFile, Epochs};
@@ -73,7 +72,8 @@ pub(crate) struct Learner {
     held_bytes: usize,
     /// The last committed zxid.
     committed: Zxid,
-    conditions: Conditions,
+    /// The last conditional COMMIT: the leader's log has this transaction, and the two are a quorum (D16).
+    condition: Option<Zxid>,
     /// The number of transactions that this follower has committed by itself, and whose COMMIT is still to come.
     committed_early: usize,
     /// The leader's last zxid, as reported in its replies to REVALIDATE.
@@ -133,7 +133,7 @@ impl Learner {
             committed_proposals: 0,
             held_bytes: 0,
             committed,
-            conditions: Conditions::default(),
+            condition: None,
             committed_early: 0,
             leader_zxid: Zxid::ZERO,
             acked,
@@ -270,7 +270,7 @@ impl Learner {
             Phase::AwaitingSyncMode => Ok(self.on_sync_mode(&packet, out)?),
             Phase::Installing => Err(self.phase.unexpected(packet.kind)),
             Phase::Synchronization | Phase::Persisting(_) | Phase::Synced => Ok(self.synchronize(packet, now_ms, out)?),
-            Phase::Broadcast => Ok(self.broadcast(packet, now_ms, out)?),
+            Phase::Broadcast => Ok(self.broadcast(packet, out)?),
         }
     }
 
@@ -498,8 +498,7 @@ impl Learner {
                 out.extend(zxids.map(ack));
             }
             self.acked = self.acked.max(logged);
-            self.conditions.acknowledged(logged, now_ms);
-            self.commit_alone(now_ms, out);
+            self.commit_alone(out);
         }
         self.advance(out);
         self.persisted(now_ms, out);
@@ -551,7 +550,7 @@ impl Learner {
         }
     }
 
-    fn broadcast(&mut self, packet: Packet, now_ms: i64, out: &mut Vec<Output>) -> Result<(), Violation> {
+    fn broadcast(&mut self, packet: Packet, out: &mut Vec<Output>) -> Result<(), Violation> {
         let count = packet.commit_count() as usize;
         let Packet { kind: packet_kind, zxid, data, .. } = packet;
         let data = data.unwrap_or_default();
@@ -564,8 +563,8 @@ impl Learner {
                 if self.observer || zxid > self.history.last() {
                     return Err(Violation(format!("conditional COMMIT of {zxid}, which was not proposed here")));
                 }
-                self.conditions.receive(zxid);
-                self.commit_alone(now_ms, out);
+                self.condition = Some(zxid);
+                self.commit_alone(out);
             }
             kind::COMMITANDACTIVATE => {
                 self.activates(zxid, &data)?;
@@ -627,22 +626,15 @@ impl Learner {
     }
 
     /// Commits what both this follower and the leader have logged, if the leader has allowed that (D16).
-    pub(crate) fn commit_alone(&mut self, now_ms: i64, out: &mut Vec<Output>) {
-        if let Some(upto) = self.conditions.fulfilled(now_ms).filter(|upto| *upto > self.committed) {
+    fn commit_alone(&mut self, out: &mut Vec<Output>) {
+        let Some(condition) = self.condition else { return };
+        let upto = if mutant::is(Mutant::ConditionNotAwaited) { condition } else { condition.min(self.acked) };
+
+        if upto > self.committed {
             let newly_committed = self.history.pending_after(self.committed).take_while(|(zxid, _)| *zxid <= upto);
             self.committed_early += newly_committed.count();
             self.commit_up_to(upto, out);
         }
-    }
-
-    /// When [`Learner::commit_alone`] is due.
-    pub(crate) fn commit_deadline(&self) -> Option<i64> {
-        self.conditions.deadline(self.committed)
-    }
-
-    /// Reports the shortest round trip to the leader.
-    pub(crate) fn set_round_trip(&mut self, round_trip_ms: i64) {
-        self.conditions.set_round_trip(round_trip_ms);
     }
 
     fn commit_up_to(&mut self, last: Zxid, out: &mut Vec<Output>) {

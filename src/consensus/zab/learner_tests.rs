@@ -571,9 +571,8 @@ fn bounded_a_backlog_between_newleader_and_uptodate_does_not_stay_in_memory() {
 }
 
 /// It has three proposals, and has logged two.
-fn with_two_logged(round_trip_ms: i64) -> Follower {
+fn with_two_logged() -> Follower {
     let mut follower = Follower::serving();
-    follower.learner.set_round_trip(round_trip_ms);
     (1..=3).for_each(|counter| follower.propose(z(2, counter)).unwrap());
     follower.logged(z(2, 2));
     follower
@@ -581,7 +580,7 @@ fn with_two_logged(round_trip_ms: i64) -> Follower {
 
 #[test]
 fn d16_a_follower_commits_by_itself_what_both_logs_have() {
-    let mut follower = with_two_logged(1);
+    let mut follower = with_two_logged();
     for (condition, committed) in [(1, 1), (3, 2)] {
         follower.receive(kind::CONDITIONAL_COMMIT, z(2, condition), None).unwrap();
         assert_eq!(follower.learner.committed(), z(2, committed));
@@ -595,24 +594,11 @@ fn d16_a_follower_commits_by_itself_what_both_logs_have() {
 #[test]
 fn c3_the_leaders_commits_are_checked_after_a_follower_has_committed_by_itself() {
     let two = || Some(Bytes::from_static(&[0, 0, 0, 2]));
-    let mut follower = with_two_logged(1);
+    let mut follower = with_two_logged();
     follower.receive(kind::CONDITIONAL_COMMIT, z(2, 2), None).unwrap();
 
     assert!(follower.receive(kind::COMMIT, z(2, 2), None).is_err());
     follower.receive(kind::COMMIT, z(2, 1), None).unwrap();
     follower.receive(kind::COMMIT, z(2, 3), two()).unwrap();
     assert_eq!(follower.learner.committed(), z(2, 3));
-}
-
-#[test]
-fn on_a_long_link_the_ack_gets_a_head_start() {
-    let mut follower = with_two_logged(20);
-    assert_eq!(follower.learner.commit_deadline(), None);
-
-    follower.receive(kind::CONDITIONAL_COMMIT, z(2, 2), None).unwrap();
-    assert!(follower.learner.committed() < z(2, 1));
-    assert_eq!(follower.learner.commit_deadline(), Some(2));
-
-    follower.learner.commit_alone(2, &mut follower.out);
-    assert_eq!((follower.learner.committed(), follower.learner.commit_deadline()), (z(2, 2), None));
 }

@@ -6,7 +6,6 @@
 //! [`election`](super::election).
 
 pub(crate) mod catch_up;
-mod conditions;
 mod history;
 mod leader;
 #[cfg(test)]

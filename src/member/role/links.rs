@@ -87,7 +87,7 @@ impl Role {
             self.has_keeper_writes(settings).then_some(Field::KeeperWrites),
             self.logs_timeouts().then_some(Field::LogsTimeouts),
             settings.is_cumulative.then_some(Field::Cumulative),
-            (link == LEADER && settings.is_cumulative).then_some(Field::ConditionalCommits),
+            (link == LEADER && settings.follower_commit).then_some(Field::ConditionalCommits),
             (link == LEADER && clients.hold.is_some()).then_some(Field::HoldsClients),
             logs_moves.then(|| Field::MoveLog(clients.moves.progress())),
         ];
@@ -120,7 +120,7 @@ impl Leading {
         if settings.is_cumulative && announcement.0.contains(&Field::Cumulative) {
             self.leader.commit_cumulatively(link);
         }
-        if settings.is_cumulative && announcement.0.contains(&Field::ConditionalCommits) {
+        if settings.follower_commit && announcement.0.contains(&Field::ConditionalCommits) {
             self.leader.accepts_conditions(link);
         }
     }
@@ -129,7 +129,6 @@ impl Leading {
         if self.learners.remove(link, readings) {
             self.leader.closed(link);
             self.admission.forget(link);
-            self.pace.forget(link);
             self.claims.remove(|(of, _)| of == link, sessions);
         }
     }

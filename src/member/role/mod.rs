@@ -10,7 +10,6 @@ pub(super) mod claims;
 pub(super) mod consent;
 mod containers;
 pub(super) mod dial;
-mod early_commits;
 mod epochs;
 pub(super) mod forward;
 pub(super) mod handover;
@@ -39,7 +38,6 @@ use admission::{Admission, Window};
 use claims::{Claims, Rounds};
 use containers::ContainerManager;
 use dial::Dial;
-use early_commits::Pace;
 use forward::Forwarding;
 use heartbeat::LeaderNews;
 use std::collections::{BTreeMap, VecDeque};
@@ -123,7 +121,6 @@ pub(super) struct Leading {
     pub longer_timeouts: LongerTimeouts,
     pub rounds: Rounds,
     pub admission: Admission,
-    pace: Pace,
     /// The `currentEpoch` that this leader writes once it has sent NEWLEADER, and before it serves.
     pub unsaved_epoch: Option<i64>,
     is_standalone: bool,
@@ -144,7 +141,6 @@ impl Leading {
             longer_timeouts,
             rounds: Rounds::new(now.ms()),
             admission: Admission::new(Window::new(settings.health, settings.link_bytes_max)),
-            pace: Pace::default(),
             unsaved_epoch: None,
             is_standalone: false,
         })
@@ -438,7 +434,7 @@ impl Role {
                 };
                 earliest([cleanup, leading.learners.deadline()])
             }
-            Role::Learning(learning) => earliest([learning.learners.deadline(), learning.learner.commit_deadline()]),
+            Role::Learning(learning) => learning.learners.deadline(),
             Role::Flushing(_) | Role::Restoring(..) | Role::Stopped(_) => None,
         }
     }

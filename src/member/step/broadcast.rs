@@ -295,6 +295,15 @@ impl<S: SharedTree> Step<'_, S> {
 }
 
 impl Leading {
+    /// Runs after every input. A learner that had to wait for the ordinary COMMIT would trail the others by a round trip.
+    pub(super) fn commit_conditionally(&mut self, engine: &mut Engine, cx: &mut Context<impl SharedTree>) {
+        if cx.settings.follower_commit && self.leader.can_all_commit_alone() && !self.claims.has_observer_master() {
+            let mut out = Vec::new();
+            self.leader.commit_conditionally(&mut out);
+            self.perform_all(out, engine, cx);
+        }
+    }
+
     /// Performs an output of a round of pings or of a leadership check. These change neither the tree nor the role.
     pub(in crate::member) fn perform(
         &mut self,

@@ -118,12 +118,18 @@ impl<S: SharedTree> Step<'_, S> {
             #[cfg(any(test, feature = "simulation"))]
             Input::FalseElection(leader) => self.false_election(leader),
         }
+        self.finish_input();
+    }
 
+    /// The work that any input may have made due.
+    fn finish_input(&mut self) {
         self.admit_waiting(false);
         self.propose_longer_timeouts();
         self.continue_saving_membership();
         self.end_role_if_due();
-        self.role.commit_early(&mut self.clients.engine, &mut self.cx);
+        if let Role::Leading(leading) = self.role {
+            leading.commit_conditionally(&mut self.clients.engine, &mut self.cx);
+        }
         if let Some(quorum) = self.quorum {
             quorum.disk.observe(self.role.history(), self.role.committed(), self.cx.now.ms());
         } else {
@@ -164,13 +170,6 @@ impl<S: SharedTree> Step<'_, S> {
 
         self.clients.close_overdue_leases(&mut self.cx);
         self.heartbeat_if_due(false);
-        if let Role::Learning(learning) = self.role
-            && learning.learner.commit_deadline().is_some()
-        {
-            let mut out = Vec::new();
-            learning.learner.commit_alone(now_ms, &mut out);
-            self.perform(out);
-        }
         if self.timers.next_tick_ms.is_some_and(|at_ms| now_ms >= at_ms) {
             self.tick();
         }

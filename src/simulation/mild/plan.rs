@@ -88,6 +88,7 @@ pub(crate) fn draw(random: &mut StdRng) -> Plan {
     let servers = voters + observers;
     let mut settings = Settings::new(&config, one_of(random, [1, 2, 4, 4]), Provider::default());
     settings.observer_masters = observers > 0 && random.random_bool(0.4);
+    settings.follower_commit = random.random_bool(0.25);
 
     let mut plan = Plan {
         mode: FaultMode::Mild,

@@ -51,6 +51,11 @@ impl Story {
         self.wait_until(&format!("client {} has resumed its session", client.0), |story| story.is_connected(client));
     }
 
+    /// The packets of a mute client are lost.
+    pub(super) fn set_mute(&mut self, client: Client, is_mute: bool) {
+        self.world.clients[client.0].is_mute = is_mute;
+    }
+
     pub(super) fn is_connected(&self, client: Client) -> bool {
         self.world.counts_as_connected(client.0)
     }

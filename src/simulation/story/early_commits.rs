@@ -1,7 +1,7 @@
 //! Followers that commit by themselves (D16), and the ensembles in which they must not.
 
 use super::clients::create;
-use super::plan::{SYNC_LIMIT_MS, only_snap_syncs, three_voters};
+use super::plan::{SYNC_LIMIT_MS, only_snap_syncs, three_voters, with_follower_commit};
 use super::round_trips::{Via, round_trips, write_through};
 use super::tests::fails_with;
 use super::{Server, Story};
@@ -11,6 +11,8 @@ use crate::simulation::clients::Request;
 use crate::simulation::plan::Plan;
 
 const ONE_WAY_MS: i64 = 40;
+/// The time in which one application tells another at its site of a write.
+const MESSAGE_MS: i64 = 8;
 
 fn begin_apart(plan: Plan) -> (Story, Server, [Server; 2]) {
     let mut story = Story::begin_apart(plan, ONE_WAY_MS);
@@ -20,7 +22,7 @@ fn begin_apart(plan: Plan) -> (Story, Server, [Server; 2]) {
 
 /// A follower acknowledges a write to its client, but its ACK is lost. Only it and the leader have the write when it returns.
 fn lost_ack(plan: Plan) {
-    let (mut story, leader, [follower, other]) = begin_apart(plan);
+    let (mut story, leader, [follower, other]) = begin_apart(with_follower_commit(plan));
     let writer = story.connect(follower);
     story.wait(500);
 
@@ -51,7 +53,7 @@ fn d16_a_write_survives_a_lost_ack_and_the_return_of_its_follower() {
 
 #[test]
 fn d16_a_lost_ack_causes_no_election_while_the_other_follower_works() {
-    let (mut story, leader, [follower, other]) = begin_apart(three_voters());
+    let (mut story, leader, [follower, other]) = begin_apart(with_follower_commit(three_voters()));
     let (writer, epoch) = (story.connect(follower), story.world.history.newest_epoch());
 
     story.call(writer, create("/a", ""));
@@ -65,7 +67,7 @@ fn d16_a_lost_ack_causes_no_election_while_the_other_follower_works() {
 }
 
 fn sync_between_writes() {
-    let (mut story, _, [follower, _]) = begin_apart(three_voters());
+    let (mut story, _, [follower, _]) = begin_apart(with_follower_commit(three_voters()));
     let client = story.connect(follower);
 
     story.send(client, create("/a", ""));
@@ -96,34 +98,70 @@ fn a_followers_write_takes_two_round_trips_beside_a_member_that_would_learn_of_i
         || Plan { voters: 5, ..three_voters() },
     ];
 
-    assert_eq!(plans.map(|plan| round_trips(plan, |story| write_through(story, Via::Follower))), [2.0; 5]);
+    let count =
+        |plan: fn() -> Plan| round_trips(|| with_follower_commit(plan()), |story| write_through(story, Via::Follower));
+    assert_eq!(plans.map(count), [2.0; 5]);
+}
+
+#[test]
+fn one_member_without_the_key_keeps_all_followers_from_committing_by_themselves() {
+    // Server 3 leads, and the client is on server 1.
+    for without_key in [Server(0), Server(1)] {
+        let count = round_trips(
+            || with_follower_commit(three_voters()),
+            |story| {
+                story.restart_with(without_key, |settings| settings.follower_commit = false);
+                write_through(story, Via::Follower)
+            },
+        );
+        assert_eq!(count, 2.0, "{without_key:?}");
+    }
 }
 
 #[test]
 fn a_follower_commits_by_itself_while_the_other_is_down() {
-    let count = round_trips(three_voters, |story| {
-        story.stop(Server(1));
-        write_through(story, Via::Follower)
-    });
+    let count = round_trips(
+        || with_follower_commit(three_voters()),
+        |story| {
+            story.stop(Server(1));
+            write_through(story, Via::Follower)
+        },
+    );
     assert_eq!(count, 1.0);
 }
 
+/// Of 20 writes through one follower: how many a reader misses on the other one, whose disk is a little slower.
+fn missed_writes(plan: Plan) -> usize {
+    let (mut story, _, [follower, slow]) = begin_apart(plan);
+    let writer = story.connect(follower);
+    story.wait(500);
+    story.world.nodes[slow.0].durable_step_ms = 2 * MESSAGE_MS;
+
+    let mut missed = 0;
+    for path in (0..20).map(|number| format!("/{number}")) {
+        story.call(writer, create(&path, ""));
+        story.wait(MESSAGE_MS);
+        missed += usize::from(story.data(slow, &path).is_none());
+    }
+    missed
+}
+
 #[test]
-fn a_slow_follower_has_each_write_when_a_message_about_it_can_arrive_and_its_recovery_is_noticed() {
-    let (mut story, leader, [follower, slow]) = begin_apart(three_voters());
-    story.world.nodes[slow.0].durable_step_ms = 3 * ONE_WAY_MS / 2;
+fn by_default_a_reader_on_a_nearby_follower_with_a_slower_disk_sees_each_write() {
+    assert_eq!(missed_writes(three_voters()), 0);
+    assert!(missed_writes(with_follower_commit(three_voters())) > 0, "the key gives that up");
+}
+
+#[test]
+fn by_default_the_leader_has_each_acknowledged_write_of_its_only_follower() {
+    let (mut story, leader, [follower, other]) = begin_apart(three_voters());
+    story.stop(other);
     let writer = story.connect(follower);
     story.wait(500);
 
     for path in ["/a", "/b", "/c"] {
         story.call(writer, create(path, ""));
-        story.wait(ONE_WAY_MS);
-        assert!(story.data(slow, path).is_some(), "{path}");
+        assert!(story.data(leader, path).is_some(), "{path}");
     }
-
-    story.world.nodes[slow.0].durable_step_ms = 0;
-    (0..10).for_each(|n| story.call(writer, create(&format!("/{n}"), "")));
-    story.call(writer, create("/early", ""));
-    assert_eq!(story.data(leader, "/early"), None);
     story.end();
 }

@@ -65,7 +65,7 @@ impl Story {
         self.set_latent(server, drops.then_some(Latent::Firewall));
     }
 
-    fn has_won(&self, server: Server) -> bool {
+    pub(super) fn has_won(&self, server: Server) -> bool {
         self.process(server).is_some_and(|p| p.is_leader && p.member.elected() == Some(p.id()))
     }
 

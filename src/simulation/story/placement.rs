@@ -12,12 +12,12 @@ use crate::simulation::driver::Latent;
 use crate::simulation::plan::Plan;
 use crate::telemetry::metrics::Provider;
 
-const THREE: [Server; 3] = [Server(0), Server(1), Server(2)];
+pub(super) const THREE: [Server; 3] = [Server(0), Server(1), Server(2)];
 const OBSERVER: Server = Server(3);
 /// `failover.preferredLeaderDelayMs`.
-const DELAY_MS: i64 = 4_000;
+pub(super) const DELAY_MS: i64 = 4_000;
 /// The time of a trial and its hand-over.
-const HAND_OVER_MS: i64 = 2_000;
+pub(super) const HAND_OVER_MS: i64 = 2_000;
 
 type Change = fn(&mut Settings);
 
@@ -27,7 +27,7 @@ fn with_observer() -> Plan {
 
 impl Story {
     /// Reloads the list on these members. A member that restarts gets the list of the last call.
-    fn prefer(&mut self, list: &str, servers: &[Server]) {
+    pub(super) fn prefer(&mut self, list: &str, servers: &[Server]) {
         self.prefer_after(DELAY_MS, list, servers);
     }
 
@@ -44,7 +44,7 @@ impl Story {
     }
 
     /// Restarts a follower or an observer with other settings.
-    fn restart_with(&mut self, server: Server, change: Change) {
+    pub(super) fn restart_with(&mut self, server: Server, change: Change) {
         let usual = self.world.plan.settings.clone();
         change(&mut self.world.plan.settings);
 
@@ -54,7 +54,7 @@ impl Story {
         self.world.plan.settings = usual;
     }
 
-    fn leader(&self) -> Server {
+    pub(super) fn leader(&self) -> Server {
         Server(self.world.history.newest_leader())
     }
 
@@ -70,7 +70,7 @@ impl Story {
     }
 
     #[track_caller]
-    fn expect_leader(&mut self, successor: Server, within_ms: i64) {
+    pub(super) fn expect_leader(&mut self, successor: Server, within_ms: i64) {
         let began = self.world.now;
         self.wait_until("it leads", |story| story.role(successor) == Some(Mode::Leading));
         assert!(

@@ -26,6 +26,11 @@ pub(super) fn only_snap_syncs() -> Plan {
     plan
 }
 
+pub(super) fn with_follower_commit(mut plan: Plan) -> Plan {
+    plan.settings.follower_commit = true;
+    plan
+}
+
 /// Three voters and an observer, with `reconfigEnabled` and a super user.
 pub(super) fn reconfigurable() -> Plan {
     let policy = Policy::default();

@@ -1,7 +1,7 @@
 //! Counts the round trips between members that each event takes in a row. `docs/contributing/round-trips.md` has the numbers.
 
 use super::clients::create;
-use super::plan::three_voters;
+use super::plan::{three_voters, with_follower_commit};
 use super::{Server, Story};
 use crate::simulation::clients::Request;
 use crate::simulation::plan::Plan;
@@ -74,18 +74,18 @@ fn event_of(story: &mut Story, writer: Via, watcher: Server) -> Event {
 }
 
 #[test]
-fn a_write_takes_one_round_trip_through_any_voter() {
+fn a_write_takes_as_many_round_trips_as_on_java() {
     let counts = through_each_member(|story, member| {
         let client = story.connect(member);
         Box::new(move |story| story.call(client, create("/a", "")))
     });
-    assert_eq!(counts, [1.0, 1.0, 2.0, 3.0]);
+    assert_eq!(counts, [1.0, 2.0, 2.0, 3.0]);
 }
 
 #[test]
 fn a_new_session_takes_as_many_as_a_write() {
     let counts = through_each_member(|_, member| Box::new(move |story| _ = story.connect(member)));
-    assert_eq!(counts, [1.0, 1.0, 2.0, 3.0]);
+    assert_eq!(counts, [1.0, 2.0, 2.0, 3.0]);
 }
 
 #[test]
@@ -98,13 +98,21 @@ fn a_sync_takes_one_round_trip_through_any_voter() {
 }
 
 #[test]
-fn a_followers_watch_fires_half_a_round_trip_after_the_leader_has_the_write() {
-    assert_eq!(through_each_member(|story, member| event_of(story, Via::Leader, member)), [1.0, 0.5, 1.5, 2.0]);
-    assert_eq!(through_each_member(|story, member| event_of(story, Via::Follower, member)), [1.5, 1.0, 2.0, 2.5]);
+fn all_direct_learners_have_a_write_half_a_round_trip_after_the_leader() {
+    assert_eq!(through_each_member(|story, member| event_of(story, Via::Leader, member)), [1.0, 1.5, 1.5, 2.0]);
+    assert_eq!(through_each_member(|story, member| event_of(story, Via::Follower, member)), [1.5, 2.0, 2.0, 2.5]);
 }
 
 #[test]
-fn a_failover_takes_six_round_trips_to_the_first_write() {
+fn a_followers_own_commit_saves_one_round_trip() {
+    let count = |prepare: fn(&mut Story) -> Event| round_trips(|| with_follower_commit(three_voters()), prepare);
+
+    assert_eq!(count(|story| write_through(story, Via::Follower)), 1.0);
+    assert_eq!(count(|story| event_of(story, Via::Leader, Via::Follower.member(story))), 0.5);
+}
+
+#[test]
+fn a_failover_takes_six_round_trips_to_the_leaders_first_write() {
     let counts = [Via::Leader, Via::Follower].map(|via| {
         round_trips(three_voters, |story| {
             let leader = Via::Leader.member(story);
@@ -118,5 +126,5 @@ fn a_failover_takes_six_round_trips_to_the_first_write() {
             })
         })
     });
-    assert_eq!(counts, [6.0, 6.0]);
+    assert_eq!(counts, [6.0, 7.0]);
 }

@@ -7,7 +7,7 @@
 //! The leader does not know whether the follower has committed, so no sync may remove the transaction from any log until the
 //! leader has committed it too. That follower waits whatever it reports, because it reports an empty log if it wants a snapshot.
 //!
-//! This file has what safety needs. `member/role/early_commits.rs` decides when the packet is worth sending.
+//! Members then learn of a write at different times, so the packet is sent only if all have `followerCommit.enabled`.
 
 use super::{Leader, Link, Phase, Step};
 use crate::consensus::zab::{LinkId, Output, ServerId, kind};
@@ -16,7 +16,7 @@ use crate::wire::proto::Zxid;
 use bytes::Bytes;
 
 impl Leader {
-    /// The learner on this link has announced that it understands conditional COMMITs.
+    /// The learner on this link has announced that it accepts conditional COMMITs.
     pub(crate) fn accepts_conditions(&mut self, id: LinkId) {
         self.links.entry(id).and_modify(|link| link.accepts_conditions = true);
     }

@@ -196,7 +196,7 @@ impl Leader {
     }
 
     /// Whether the follower on this link has answered this round or a later one.
-    pub(crate) fn has_answered(&self, id: LinkId, round: i64) -> bool {
+    fn has_answered(&self, id: LinkId, round: i64) -> bool {
         self.links.get(&id).is_some_and(|link| link.round >= round)
     }
 

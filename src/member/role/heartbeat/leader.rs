@@ -32,7 +32,6 @@ impl Leading {
         let mut out = Vec::new();
         let round = self.leader.send_round(&mut out);
         self.rounds.sent(round, self.admission.window.mark(cx.now.ms()));
-        self.pace.pinged(round, &self.leader, cx.now);
 
         self.perform_all(out, &mut clients.engine, cx);
         self.confirm_rounds(&mut clients.leases, cx.now);

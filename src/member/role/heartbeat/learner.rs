@@ -118,9 +118,7 @@ impl Learning {
         leases.prove(self.learner.committed(), Proof { sent_ms, at_ms: sent_ms - quorum_age_ms });
 
         let took_ms = now.ms() - sent_ms;
-        let shortest_ms = self.news.round_trip_ms.map_or(took_ms, |ms| ms.min(took_ms));
-        self.news.round_trip_ms = Some(shortest_ms);
-        self.learner.set_round_trip(shortest_ms);
+        self.news.round_trip_ms = Some(self.news.round_trip_ms.map_or(took_ms, |ms| ms.min(took_ms)));
     }
 
     /// Takes in one field of the leader's answer to a heartbeat.
