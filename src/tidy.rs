@@ -47,14 +47,15 @@ const RULES: &[(&str, &str)] = &[
     ("consensus::election", "mutant wire config consensus::zab"),
     ("consensus::duplicate_id", ""),
     ("consensus::summary", "wire lineage"),
-    ("consensus::rehearsal", ""),
+    ("consensus::rehearsal", "wire::printable"),
+    ("consensus::successor", "consensus::rehearsal consensus::zab"),
     ("consensus::moves", "mutant wire"),
     (
         "consensus::extension",
         "wire consensus::moves consensus::rehearsal consensus::summary consensus::zab consensus::election",
     ),
     ("consensus::membership", "mutant wire config disk consensus::zab"),
-    ("survey", "config os::dial security::tls disk wire consensus::rehearsal"),
+    ("survey", "config os::dial security::tls disk wire consensus::rehearsal consensus::successor consensus::zab"),
     ("state::tree", "wire lineage security::auth"),
     (
         "state::engine",
@@ -117,8 +118,8 @@ const RULES: &[(&str, &str)] = &[
 /// The modules and layers that run unchanged in the simulator.
 const PURE: &str = "wire policy security::mechanism security::auth security::kerberos::protocol \
                     telemetry::audit telemetry::metrics telemetry::talkers consensus::zab consensus::election \
-                    consensus::duplicate_id consensus::extension consensus::rehearsal consensus::summary lineage state \
-                    reactor arbiter member";
+                    consensus::duplicate_id consensus::extension consensus::rehearsal consensus::successor \
+                    consensus::summary lineage state reactor arbiter member";
 
 /// The parts of `std` that a pure module must not use. Atomic counters are allowed.
 const IMPURE_STD: &str = "env fs io os process thread time sync::mpsc";

@@ -225,6 +225,8 @@ pub(crate) struct Heartbeat {
     pub causes: i64,
     /// The learner is the observer master of an observer without the extension.
     pub has_stock_observers: bool,
+    /// Its tree differs from the leader's, and it serves without self-healing. Releases up to 2.0.0 do not say so.
+    pub has_other_data: bool,
 }
 
 /// The leader's status, which it sends to its learners.
@@ -260,7 +262,10 @@ impl Field {
             Field::Claims(sessions) => (3, sessions.clone()),
             Field::Releases(sessions) => (4, sessions.clone()),
             Field::Refusals(sessions) => (5, sessions.clone()),
-            Field::Heartbeat(it) => (6, vec![it.sent_ms, it.causes, it.has_stock_observers.into()]),
+            Field::Heartbeat(it) => {
+                let numbers = [it.sent_ms, it.causes, it.has_stock_observers.into()];
+                (6, numbers.into_iter().chain(it.has_other_data.then_some(1)).collect())
+            }
             Field::Confirmation { sent_ms, quorum_age_ms } => (7, vec![*sent_ms, *quorum_age_ms]),
             Field::Leader(it) => {
                 (8, [&[it.lacks_quorum.into(), it.is_replaceable.into(), it.commit_wait_ms], &it.live[..]].concat())
@@ -316,8 +321,9 @@ impl Field {
             (3, sessions) => Field::Claims(sessions.into()),
             (4, sessions) => Field::Releases(sessions.into()),
             (5, sessions) => Field::Refusals(sessions.into()),
-            (6, &[sent_ms @ 0..MS_MAX, causes, stock, ..]) => {
-                Field::Heartbeat(Heartbeat { sent_ms, causes, has_stock_observers: stock != 0 })
+            (6, &[sent_ms @ 0..MS_MAX, causes, stock, ref more @ ..]) => {
+                let has_other_data = more.first() == Some(&1);
+                Field::Heartbeat(Heartbeat { sent_ms, causes, has_stock_observers: stock != 0, has_other_data })
             }
             (7, &[sent_ms @ 0..MS_MAX, quorum_age_ms @ 0..MS_MAX, ..]) => {
                 Field::Confirmation { sent_ms, quorum_age_ms }
@@ -552,7 +558,7 @@ mod tests {
             Field::Kept(vec![(-2, 3)]),
             Field::Releases(vec![]),
             Field::Refusals(vec![3]),
-            Field::Heartbeat(Heartbeat { sent_ms: 4, causes: 5, has_stock_observers: true }),
+            Field::Heartbeat(Heartbeat { sent_ms: 4, causes: 5, has_stock_observers: true, has_other_data: true }),
             Field::Confirmation { sent_ms: 4, quorum_age_ms: 6 },
             Field::Leader(LeaderReport { lacks_quorum: false, is_replaceable: true, commit_wait_ms: 8, live: vec![1] }),
             Field::Voter(VoterReport { wants_election: true, serving_epoch: 9, receives: vec![2, 3] }),

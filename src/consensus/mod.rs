@@ -8,5 +8,6 @@ pub(crate) mod extension;
 pub(crate) mod membership;
 pub(crate) mod moves;
 pub(crate) mod rehearsal;
+pub(crate) mod successor;
 pub(crate) mod summary;
 pub(crate) mod zab;

@@ -8,6 +8,7 @@ mod report;
 
 pub(crate) use report::RehearsalReport;
 
+use crate::wire::printable::escape;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -95,6 +96,11 @@ impl Failure {
             true => "raise the member's limit on threads (TasksMax, ulimit -u or pids.max)",
             false => self.step.remedy(),
         }
+    }
+
+    /// The failure and its remedy, for a refusal.
+    pub(crate) fn explain(&self) -> String {
+        format!("{} ({})", escape(&self.to_string()), self.remedy())
     }
 
     /// Whether one of these is the same step between the same members. The causes may differ.
@@ -197,6 +203,12 @@ impl Rehearsal {
     /// How long an election among all voters that have taken part would take. `None` if it could fail.
     pub(crate) fn election_ms(&self) -> Option<i64> {
         self.among(&Vec::from_iter(self.parts.keys().copied())).ok()
+    }
+
+    /// The failures that nothing else would show. A missing report is not among them: the members watch their election
+    /// links all the time, and that is newer than any rehearsal.
+    pub(crate) fn latent_failures(&self) -> impl Iterator<Item = &Failure> {
+        self.failures.iter().filter(|failure| failure.step != Step::Report)
     }
 
     /// The pairs of voters that could not open a new election connection, the higher id first. Only that one's dial

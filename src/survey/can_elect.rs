@@ -1,7 +1,7 @@
 //! Whether the voters could elect a leader after a change of the membership, whichever of them wins. No I/O.
 
 use super::quorum::failures_tolerated;
-use super::rehearsal::{ends, explain};
+use super::rehearsal::ends;
 use super::status::Status;
 use crate::config::Ensemble;
 
@@ -26,6 +26,6 @@ impl Status {
             let is_quorum = |voters: &Vec<i64>| failures_tolerated(next, |id| voters.contains(&id)).is_some();
             candidates.extend(ends(&failure).map(without).filter(is_quorum));
         }
-        Err(explain(&first))
+        Err(first.explain())
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::findings::Cause;
 use super::quorum::with_oracle;
-use super::rehearsal::{LINK_REMEDY, describe_link, ends, latent_failures};
+use super::rehearsal::{LINK_REMEDY, describe_link, ends};
 use super::report::Role;
 use super::status::{MemberStatus, Status, servers};
 use crate::consensus::rehearsal::{Failure, Rehearsal, Step};
@@ -49,14 +49,30 @@ pub(crate) struct Approval {
     pub warnings: Vec<String>,
 }
 
+/// The harms that the operator accepts.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Overrides {
+    /// The other members cannot take the clients.
+    pub clients: bool,
+    /// A voter whose digest differs becomes the leader.
+    pub digests: bool,
+}
+
 impl Status {
-    pub(crate) fn can_stop(&self, id: i64) -> Result<Approval, Refusal> {
-        let approval = self.can_stop_ignoring_clients(id)?;
-        self.can_move_clients(id, &approval.left_behind)?;
+    pub(crate) fn can_stop_despite(&self, id: i64, overrides: Overrides) -> Result<Approval, Refusal> {
+        let approval = self.can_serve_without(id, overrides)?;
+        if !overrides.clients {
+            self.can_move_clients(id, &approval.left_behind)?;
+        }
         Ok(approval)
     }
 
-    pub(crate) fn can_stop_ignoring_clients(&self, id: i64) -> Result<Approval, Refusal> {
+    #[cfg(test)]
+    pub(super) fn can_stop(&self, id: i64) -> Result<Approval, Refusal> {
+        self.can_stop_despite(id, Overrides::default())
+    }
+
+    fn can_serve_without(&self, id: i64, overrides: Overrides) -> Result<Approval, Refusal> {
         self.can_spare(id)?;
         if !self.has_weight(id) {
             return Ok(Approval::default());
@@ -65,7 +81,7 @@ impl Status {
         let stop = Stop { status: self, id, rehearsal: self.evidence(), others: self.sound_voters(id) };
         match self.leader.filter(|leader| *leader != id) {
             Some(leader) => stop.of_follower(leader),
-            None => stop.of_leader(),
+            None => stop.of_leader(overrides),
         }
     }
 
@@ -123,15 +139,26 @@ impl Stop<'_> {
         Ok(Approval { warnings: self.check_return(leader, &voters)?, ..Approval::default() })
     }
 
-    fn of_leader(&self) -> Result<Approval, Refusal> {
+    fn of_leader(&self, overrides: Overrides) -> Result<Approval, Refusal> {
         let contenders = self.contenders();
         let winners = self.possible_winners(&contenders);
         let mut approval = Approval::default();
 
+        for &&MemberStatus { id, .. } in contenders.iter().filter(|one| one.has_other_data()) {
+            if winners.contains(&id) && !overrides.digests {
+                return Err(self.refuse_other_data(id));
+            }
+            approval.warnings.push(format!("server.{id} has other data than the leader, and may win the election"));
+        }
+
         for &winner in &winners {
-            let voters = self.followers_of(winner).map_err(|obstacle| self.refuse_election(winner, obstacle))?;
+            let voters = self.followers_of(winner).map_err(|obstacle| {
+                self.suggest_move(
+                    obstacle.causing(&format!("server.{winner} would win the election, and could not lead")),
+                )
+            })?;
             if winner == winners[0] {
-                approval.warnings = self.check_return(winner, &voters)?;
+                approval.warnings.extend(self.check_return(winner, &voters)?);
             }
 
             let is_behind = |id: &i64| *id != self.id && *id != winner && self.follow_obstacle(*id, winner).is_some();
@@ -225,9 +252,17 @@ impl Stop<'_> {
         self.quorum_without(|id| self.follow_obstacle(id, winner), Some(winner))
     }
 
-    fn refuse_election(&self, winner: i64, obstacle: Refusal) -> Refusal {
-        let mut refusal = obstacle.causing(&format!("server.{winner} would win the election, and could not lead"));
-        if let Some(Ok(next)) = self.status.successor(None) {
+    fn refuse_other_data(&self, winner: i64) -> Refusal {
+        let why = format!("server.{winner} would win the election, and its digest differs from the leader's");
+        let remedy = "see \"Members hold different data\" in docs/reference/troubleshooting.md. A healthy Java member can \
+                      differ too; to accept the winner's data, add --ignore-digests";
+        self.suggest_move(Refusal::new(why, remedy))
+    }
+
+    /// Puts a hand-over in front of the remedy, if the leader can make one.
+    fn suggest_move(&self, mut refusal: Refusal) -> Refusal {
+        let is_java = self.status.member(self.id).is_ok_and(|it| it.implementation.as_deref() == Some("zookeeper"));
+        if !is_java && let Ok(next) = self.status.successor(None) {
             refusal.remedy = format!("run oxkeeper move-leader {} first, or {}", next.successor, refusal.remedy);
         }
         refusal
@@ -267,7 +302,7 @@ impl Stop<'_> {
 
     /// A member joins once the leader and a quorum of the others have told it who leads.
     fn return_obstacle(&self, leader: i64) -> Option<Refusal> {
-        let dial = latent_failures(&self.rehearsal).find(|it| it.member == self.id && it.peer == Some(leader));
+        let dial = self.rehearsal.latent_failures().find(|it| it.member == self.id && it.peer == Some(leader));
 
         dial.map(Refusal::from)
             .or_else(|| self.new_link_obstacle(self.id, leader))
@@ -277,7 +312,7 @@ impl Stop<'_> {
     fn have_others_trouble(&self) -> bool {
         let mut pairs = self.others.iter().flat_map(|one| self.others.iter().map(move |other| (*one, *other)));
 
-        latent_failures(&self.rehearsal).any(|failure| ends(failure).all(|id| id != self.id))
+        self.rehearsal.latent_failures().any(|failure| ends(failure).all(|id| id != self.id))
             || pairs.any(|(one, other)| one < other && self.new_link_obstacle(one, other).is_some())
     }
 
@@ -301,7 +336,7 @@ impl Stop<'_> {
     fn follow_obstacle(&self, id: i64, leader: i64) -> Option<Refusal> {
         // A voter that cannot rehearse would meet what all others have met.
         let is_reached = self.rehearsal.parts.values().any(|part| part.dials.contains_key(&leader));
-        let stand_in = latent_failures(&self.rehearsal).find(|it| it.member != self.id && it.peer == Some(leader));
+        let stand_in = self.rehearsal.latent_failures().find(|it| it.member != self.id && it.peer == Some(leader));
         let stand_in = stand_in.filter(|_| !is_reached && self.rehearsal.unable.contains(&id));
 
         self.write_obstacle(id)

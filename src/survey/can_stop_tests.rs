@@ -120,7 +120,7 @@ fn a_closed_election_port_keeps_a_member_only_if_it_could_not_rejoin_a_bare_quor
 
         assert_eq!((&stoppable(&status)[..], status.health), (expected, health), "{closed:?}");
         assert_eq!(status.warnings.is_empty(), health == Health::Healthy);
-        assert!(status.successor(None).unwrap().is_ok_and(|planned| planned.left_behind.is_empty()));
+        assert!(status.successor(None).is_ok_and(|planned| planned.left_behind.is_empty()));
     }
 }
 
@@ -132,5 +132,51 @@ fn the_clients_are_a_reason_that_the_operator_can_override() {
 
     assert_eq!(stoppable(&status), [1, 2]);
     assert!(status.can_stop(3).unwrap_err().remedy.ends_with("--ignore-clients"));
-    assert!(status.can_stop_ignoring_clients(3).is_ok());
+    assert!(status.can_stop_despite(3, Overrides { clients: true, digests: false }).is_ok());
+}
+
+/// Three voters, of which these have other data than the leader.
+fn with_other_data(differing: &[i64], leader: &str) -> Status {
+    with_lines(&lines(3, ""), rehearsal(3, &[]), |id, report| {
+        report.digests = vec![(9, differing.contains(&id).into())];
+        report.implementation = if id == 1 { leader } else { "zookeeper" }.into();
+    })
+}
+
+#[test]
+fn the_leader_cannot_stop_if_a_voter_with_other_data_would_win() {
+    let status = with_other_data(&[3], "oxkeeper");
+    let refusal = status.can_stop(1).unwrap_err();
+
+    assert!(refusal.why.starts_with("server.3 would win"), "{refusal:?}");
+    assert!(refusal.remedy.starts_with("run oxkeeper move-leader 2 first"), "{refusal:?}");
+    assert_eq!(stoppable(&status), [2, 3]);
+    assert!(status.can_stop_despite(1, Overrides { clients: true, digests: false }).is_err());
+}
+
+#[test]
+fn other_data_on_a_voter_that_would_lose_is_only_a_warning() {
+    let approval = with_other_data(&[2], "oxkeeper").can_stop(1).unwrap();
+    assert_eq!(approval.warnings, ["server.2 has other data than the leader, and may win the election"]);
+}
+
+#[test]
+fn digests_do_not_block_the_last_step_of_a_migration() {
+    for (differing, leader) in [(&[2, 3][..], "zookeeper"), (&[3], "zookeeper"), (&[2, 3], "oxkeeper")] {
+        let status = with_other_data(differing, leader);
+        let Err(refusal) = status.can_stop(1) else { panic!("{differing:?}") };
+
+        assert!(refusal.remedy.ends_with("--ignore-digests") && !refusal.remedy.contains("move-leader"), "{refusal:?}");
+        assert!(status.can_stop_despite(1, Overrides { clients: false, digests: true }).is_ok());
+    }
+}
+
+#[test]
+fn the_successor_follows_the_leaders_list_or_else_another_members() {
+    for (leaders_list, expected) in [(Some(vec![1, 2]), 2), (Some(vec![]), 3), (None, 2)] {
+        let status = with_lines(&lines(3, ""), rehearsal(3, &[]), |id, report| {
+            report.preferred_leaders = if id == 1 { leaders_list.clone() } else { Some(vec![2]) };
+        });
+        assert_eq!(status.successor(None).unwrap().successor, expected, "{leaders_list:?}");
+    }
 }

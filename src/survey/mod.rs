@@ -35,17 +35,18 @@ mod status;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use crate::consensus::successor::Move;
+pub(crate) use can_stop::Overrides;
 pub(crate) use confinement::{ConfinementMode, ConfinementReport, RefusalListing};
 pub(crate) use discover::{ReadConfig, Seed};
 pub(crate) use findings::{Cause, Duplicate, FINDINGS_FIELD, Findings};
-pub(crate) use handover::{Handover, Move};
 pub(crate) use intake::{Intake, PortLoad};
 pub(crate) use observer::ObserverProgress;
 pub(crate) use past_clients::PastClient;
 pub(crate) use peers::{Peer, PeerView};
 pub(crate) use probe::{NOT_SERVING, Prober, RESPONSE_TIMEOUT, TIMED_OUT, TLS_RESPONSE_TIMEOUT, fields};
 pub(crate) use quorum::failures_tolerated;
-pub(crate) use rehearsal::{blamed_voters, has_missed_any, latent_failures};
+pub(crate) use rehearsal::{blamed_voters, has_missed_any};
 pub(crate) use report::{
     AdminEndpoint, BRIEF_FIELD, DiskSpace, FsyncTime, LocalEndpoint, REHEARSAL_REQUEST, REPORT_REQUEST, Report,
     Resources, Role, TRIAL_REQUEST,

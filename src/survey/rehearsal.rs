@@ -48,7 +48,7 @@ impl RehearsalStatus {
 
             status.age_ms = Some(last.age_ms);
             status.election_ms = last.election_ms();
-            status.failures = latent_failures(last).filter(is_current).cloned().collect();
+            status.failures = last.latent_failures().filter(is_current).cloned().collect();
             status.missing_election_links = last
                 .missing_election_links()
                 .filter(|link| {
@@ -156,17 +156,6 @@ fn with_ports_judged(mut rehearsal: Rehearsal, ensemble: &Ensemble) -> Rehearsal
 
 pub(super) fn describe_link((member, peer): (i64, i64)) -> String {
     format!("server.{member} cannot connect to the election port of server.{peer}")
-}
-
-/// A failure and its remedy, for a refusal.
-pub(super) fn explain(failure: &Failure) -> String {
-    format!("{} ({})", escape(&failure.to_string()), failure.remedy())
-}
-
-/// The failures that nothing else would show. A missing report is not among them: the members watch their election links
-/// all the time, and that is newer than any rehearsal.
-pub(crate) fn latent_failures(rehearsal: &Rehearsal) -> impl Iterator<Item = &Failure> {
-    rehearsal.failures.iter().filter(|failure| failure.step != Step::Report)
 }
 
 /// Whether it has left out one of these voters without a failure, as it can just after that voter's start. Another

@@ -149,7 +149,7 @@ fn a_move_needs_a_quorum_and_names_who_stays_behind() {
         ("OOD", &[], None, Some((2, vec![]))),
         ("OOO", &[(1, Some(3))], None, Some((2, vec![]))),
     ] {
-        let planned = rehearsed(voters, rehearsal(3, troubles)).successor(wanted).unwrap().ok();
+        let planned = rehearsed(voters, rehearsal(3, troubles)).successor(wanted).ok();
         let planned = planned.map(|it| (it.successor, Vec::from_iter(it.left_behind.iter().map(|(id, _)| *id))));
         assert_eq!(planned, expected, "{voters} with {troubles:?}");
     }
@@ -159,8 +159,8 @@ fn a_move_needs_a_quorum_and_names_who_stays_behind() {
 fn beside_java_the_leaders_dial_stands_in_for_the_followers() {
     let status = rehearsed("OOJ", Rehearsal { unable: vec![3], ..rehearsal(2, &[(1, Some(2))]) });
 
-    assert!(status.successor(Some(2)).unwrap().is_err());
-    assert_eq!(status.successor(None).unwrap().unwrap().successor, 3);
+    assert!(status.successor(Some(2)).is_err());
+    assert_eq!(status.successor(None).unwrap().successor, 3);
 }
 
 #[test]

@@ -91,6 +91,8 @@ pub(crate) struct Report {
     /// `setup.stage`, as the server was started with it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setup_stage: Option<u16>,
+    /// `failover.preferredLeaders`. `None` if the server does not report it.
+    pub preferred_leaders: Option<Vec<i64>>,
     /// The last rehearsal that has finished.
     pub rehearsal: Option<Rehearsal>,
     /// The time of which the limits of a rehearsal are multiples. `None` if the server cannot rehearse.

@@ -197,9 +197,7 @@ impl Status {
             None => Health::Unavailable,
             _ if members.iter().any(MemberStatus::is_over_budget) || !duplicates.is_empty() => Health::Degraded,
             _ if !rehearsal.missing_election_links.is_empty() => Health::Degraded,
-            _ if members.iter().all(|member| is_dependable(member) && member.digest_matches != Some(false)) => {
-                Health::Healthy
-            }
+            _ if members.iter().all(|member| is_dependable(member) && !member.has_other_data()) => Health::Healthy,
             _ => Health::Degraded,
         };
         let warnings = members.iter().flat_map(|member| warnings(member, &ensemble)).chain(spread_warning(&members));
@@ -252,6 +250,11 @@ impl MemberStatus {
     /// The client address and the report of a member that has responded itself.
     pub(crate) fn response(&self) -> Option<(&String, &Report)> {
         self.address.as_ref().zip(self.report.as_ref().filter(|report| report.unreachable.is_none()))
+    }
+
+    /// Whether its digest is known to differ from the leader's.
+    pub(crate) fn has_other_data(&self) -> bool {
+        self.digest_matches == Some(false)
     }
 
     /// Whether clients may be sent to this member.
@@ -414,7 +417,7 @@ fn warnings(member: &MemberStatus, ensemble: &Ensemble) -> Vec<String> {
     let Some(report) = &member.report else { return Vec::new() };
     let voters = |ensemble: &Ensemble| ensemble.voters().map(|voter| voter.id).collect::<Vec<_>>();
     let cases = [
-        (member.digest_matches == Some(false), "has other data than the leader: their digests differ"),
+        (member.has_other_data(), "has other data than the leader: their digests differ"),
         (report.ensemble().is_some_and(|own| voters(&own) != voters(ensemble)), "has a different list of voters"),
         (report.is_reconfiguring, "knows a reconfiguration that is not committed yet"),
     ];

@@ -30,7 +30,7 @@ const CONFINED_REFUSAL: &str = "the local socket";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MoveLeader {
-    /// The next leader [default: the follower that has logged most, of those that pass the rehearsal]
+    /// The next leader [default: the best follower, by its data, its health and failover.preferredLeaders]
     id: Option<i64>,
     /// The leader's admin server, if it is not reached at the port that it reports
     #[arg(long, value_name = "[https://]HOST:PORT")]
@@ -137,14 +137,19 @@ fn move_command(status: &Status, leader: i64, wanted: Option<i64>) -> Result<(St
     if status.leader != Some(leader) {
         return Err(refused(format!("server.{leader} no longer leads; run the command again")));
     }
-    let Some(successor) = status.successor(wanted) else {
-        return Ok((wanted.map_or("move_leader".into(), |id| format!("move_leader?id={id}")), Vec::new()));
-    };
-    let Move { successor, left_behind } = successor.map_err(|why| refused(format!("{why}; nothing was changed")))?;
+    let is_rehearsed = status.fresh_rehearsal.is_some();
+
+    // Without a rehearsal here, the leader can choose better. But it may not see the digests that this command has seen.
+    if !is_rehearsed && wanted.is_none() && !status.members.iter().any(MemberStatus::has_other_data) {
+        return Ok(("move_leader".into(), Vec::new()));
+    }
+    let Move { successor, left_behind } =
+        status.successor(wanted).map_err(|why| refused(format!("{why}; nothing was changed")))?;
 
     // Earlier releases refuse the parameter.
     let report = status.member(leader).ok().and_then(|member| member.report.as_ref());
-    let option = if report.is_some_and(|it| it.rehearsal_unit_ms.is_some()) { "&rehearse=false" } else { "" };
+    let knows_option = report.is_some_and(|it| it.rehearsal_unit_ms.is_some());
+    let option = if is_rehearsed && knows_option { "&rehearse=false" } else { "" };
     Ok((format!("move_leader?id={successor}{option}"), left_behind))
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{Common, Failure, INVALID, Outcome, REFUSED, Target, Waiter, invalid, seconds, table};
-use crate::survey::{FsyncTime, Health, MemberStatus, ObserverProgress, Status, TIMED_OUT};
+use crate::survey::{FsyncTime, Health, MemberStatus, ObserverProgress, Overrides, Status, TIMED_OUT};
 use crate::wire::printable;
 
 /// An older figure is shown with its age.
@@ -22,6 +22,9 @@ pub(crate) struct Args {
     /// With --can-stop: do not ask whether the other members can take this member's clients
     #[arg(long, requires = "can_stop")]
     ignore_clients: bool,
+    /// With --can-stop: accept that a voter whose digest differs from the leader's would win the election
+    #[arg(long, requires = "can_stop")]
+    ignore_digests: bool,
     /// Wait until every member is synced with the leader, and accepts the session passwords in use; with --can-stop, until that member can stop
     #[arg(long)]
     wait: bool,
@@ -61,7 +64,7 @@ pub(super) fn run(args: &Args, target: &mut Target) -> Result<Outcome, Failure> 
         let (is_met, answer) = match args.can_stop {
             Some(id) => {
                 target.prober.try_handshakes(&mut status);
-                can_stop(&mut status, id, args.ignore_clients)?
+                can_stop(&mut status, id, Overrides { clients: args.ignore_clients, digests: args.ignore_digests })?
             }
             None => (is_settled(&status), String::new()),
         };
@@ -89,11 +92,10 @@ fn is_settled(status: &Status) -> bool {
 }
 
 /// Returns the verdict and its line, and adds its warnings to the status.
-fn can_stop(status: &mut Status, id: i64, ignores_clients: bool) -> Result<(bool, String), Failure> {
+fn can_stop(status: &mut Status, id: i64, overrides: Overrides) -> Result<(bool, String), Failure> {
     status.member(id).map_err(invalid)?;
 
-    let verdict = if ignores_clients { status.can_stop_ignoring_clients(id) } else { status.can_stop(id) };
-    match verdict {
+    match status.can_stop_despite(id, overrides) {
         Ok(approval) => status.warnings.extend(approval.warnings),
         Err(refusal) => {
             return Ok((false, format!("server.{id} cannot stop: {}. Remedy: {}", refusal.why, refusal.remedy)));

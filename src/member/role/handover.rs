@@ -2,21 +2,34 @@
 //! then votes for that server in an ordinary election. Apache ZooKeeper's members follow that vote too.
 
 use super::{Leading, Phase, Role};
-use crate::consensus::zab::ServerId;
+use crate::consensus::successor::{Candidates, Follower};
+use crate::consensus::zab::{ServerId, Voters};
 use crate::member::clients::pending::PendingQueue;
 use crate::member::context::Context;
 use crate::member::quorum::Quorum;
 use crate::member::{Member, Settings, SharedTree};
+use crate::wire::proto::Zxid;
 
 impl Member {
-    /// The follower to which this leader can hand over: the `wanted` one, or the one that has logged most.
-    pub(crate) fn successor(&self, wanted: Option<ServerId>) -> Result<ServerId, String> {
-        self.quorum.as_ref().ok_or("a standalone server has no leader to move")?.choose_successor(&self.role, wanted)
+    /// The followers among which this leader can choose. Fails if it cannot hand over now, or not to the `wanted` one.
+    pub(crate) fn candidates(&self, wanted: Option<ServerId>) -> Result<Candidates, String> {
+        let quorum = self.quorum.as_ref().ok_or("a standalone server has no leader to move")?;
+        quorum.candidates(&self.role, wanted, &self.settings)
+    }
+
+    pub(crate) fn preferred_leaders(&self) -> Vec<ServerId> {
+        self.settings.preference.voters.clone()
     }
 }
 
 impl Quorum {
-    fn choose_successor(&self, role: &Role, wanted: Option<ServerId>) -> Result<ServerId, String> {
+    /// See [`Member::candidates`].
+    pub(in crate::member) fn candidates(
+        &self,
+        role: &Role,
+        wanted: Option<ServerId>,
+        settings: &Settings,
+    ) -> Result<Candidates, String> {
         let Some(leading) = role.leading().filter(|leading| matches!(leading.phase, Phase::Serving(_))) else {
             return Err(match role.leader(self.me).filter(|leader| *leader != self.me) {
                 Some(leader) => format!("this server is not the leader; send the command to server.{leader}"),
@@ -27,21 +40,43 @@ impl Quorum {
             return Err("a reconfiguration is in progress; try again".into());
         }
 
-        let voters = self.election.membership();
-        let mut followers = leading.leader.voting_followers().filter(|(_, id)| voters.may_lead(*id));
+        let voters = Voters::of(self.membership.active());
+        let followers = leading.leader.voting_followers().map(|(acked, id)| self.describe_follower(leading, id, acked));
+        let followers = Vec::from_iter(followers);
+
         match wanted {
             Some(id) if id == self.me => Err(format!("server.{id} is the leader already")),
-            Some(id) if !voters.is_voter(id) => Err(format!("server.{id} is not a voter")),
-            Some(id) if !voters.may_lead(id) => Err(format!("server.{id} has weight 0")),
-            Some(id) if followers.any(|(_, other)| other == id) => Ok(id),
-            Some(id) => Err(format!("server.{id} is not following this leader; start it, or wait for its sync")),
-            None => followers.max().map(|(_, id)| id).ok_or("no other voter is following this leader".into()),
+            Some(id) if !voters.contains(id) => Err(format!("server.{id} is not a voter")),
+            Some(id) if voters.weight(id) == 0 => Err(format!("server.{id} has weight 0")),
+            Some(id) if followers.iter().all(|follower| follower.id != id) => {
+                Err(format!("server.{id} is not following this leader; start it, or wait for its sync"))
+            }
+            _ => {
+                let preferred = settings.preference.voters.clone();
+                Ok(Candidates { voters, leader: self.me, followers, preferred, deposed: None })
+            }
         }
     }
 
-    /// The operator asks for a hand-over. Returns the successor, unless [`Member::successor`] refuses.
-    pub(in crate::member) fn accept_move(&self, role: &Role, wanted: Option<ServerId>) -> Option<ServerId> {
-        let successor = self.choose_successor(role, wanted).ok()?;
+    fn describe_follower(&self, leading: &Leading, id: ServerId, acked: Zxid) -> Follower {
+        let mut heartbeats = leading.claims.heartbeats().filter(|(link, ..)| leading.voter_on(*link) == Some(id));
+
+        Follower {
+            id,
+            has_other_data: heartbeats.any(|(_, heartbeat, _)| heartbeat.has_other_data),
+            is_healthy: !self.vitals.is_sick(id),
+            lag: u64::try_from(leading.leader.history().last().0 - acked.0).unwrap_or(0),
+        }
+    }
+
+    /// The operator asks for a hand-over. Returns the successor, if there is one.
+    pub(in crate::member) fn accept_move(
+        &self,
+        role: &Role,
+        wanted: Option<ServerId>,
+        settings: &Settings,
+    ) -> Option<ServerId> {
+        let successor = self.candidates(role, wanted, settings).ok()?.choose(wanted, None).ok()?.successor;
         tracing::info!(successor, "handing over the leadership on request");
         Some(successor)
     }

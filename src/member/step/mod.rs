@@ -86,7 +86,9 @@ impl<S: SharedTree> Step<'_, S> {
                 self.review_candidacy();
             }
             Input::MoveLeader(wanted) => {
-                if let Some(successor) = self.quorum.as_ref().and_then(|quorum| quorum.accept_move(self.role, wanted)) {
+                if let Some(quorum) = self.quorum
+                    && let Some(successor) = quorum.accept_move(self.role, wanted, self.cx.settings)
+                {
                     self.hand_over(Phase::yielding(successor, &self.cx));
                 }
             }

@@ -6,6 +6,7 @@ use super::command_runner::{Output, Worker, listing};
 use super::file_gauges::FileGauges;
 use super::memory_watch;
 use crate::config::Config;
+use crate::consensus::rehearsal::Rehearsal;
 use crate::disk::procedures::LoadTimes;
 use crate::member::{Member, Mode};
 use crate::reactor::{CatchUps, Reactor, ReactorStats};
@@ -15,7 +16,7 @@ use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::driver::Driver;
 use crate::server::provider_of;
 use crate::state::tree::{SEQUENCE_RESERVE, Tree};
-use crate::survey::{Findings, SecretsReport, blamed_voters, failures_tolerated, latent_failures};
+use crate::survey::{Findings, SecretsReport, blamed_voters, failures_tolerated};
 use crate::telemetry::admin::process::{Process, open_fds};
 use crate::telemetry::admin::prometheus;
 use crate::telemetry::log_output;
@@ -111,7 +112,7 @@ impl Monitor {
         readings.set_own(metrics::DISK_FULL, "", 0.0);
         let health = HealthView::of(&self.driver);
         health.put_metrics(&mut readings);
-        let blamed = blamed_voters(self.driver.rehearsal().iter().flat_map(latent_failures));
+        let blamed = blamed_voters(self.driver.rehearsal().iter().flat_map(Rehearsal::latent_failures));
         if let Some(failures) = self.driver.member(|member| redundancy(member, &health.findings, &blamed)) {
             readings.set_own(metrics::FAILURES_TOLERATED, "", failures as f64);
         }

@@ -244,7 +244,7 @@ impl World {
             Task::Timer(planned_ms) => self.fire_timer(p, planned_ms),
             Task::ReadVotes => self.read_votes(p),
             Task::Unreachable(voter) => self.step(p, Input::VoterUnreachable(voter)),
-            Task::MoveLeader(successor) if p.member.successor(successor).is_ok() => {
+            Task::MoveLeader(successor) if p.member.candidates(successor).is_ok_and(|it| !it.followers.is_empty()) => {
                 self.count(Fault::MoveLeader);
                 self.note(p.n, "moves the leader to", successor.unwrap_or(0), 0);
                 self.step(p, Input::MoveLeader(successor))

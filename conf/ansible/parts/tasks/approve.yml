@@ -13,6 +13,7 @@
         cmd: >-
           {{ oxkeeper_program | default('oxkeeper') }} status --wait --can-stop {{ oxkeeper_id }}
           --timeout {{ wait_seconds | default(300) | int }}
+          {{ '--ignore-digests' if ignore_digests | default(false) | bool else '' }}
       register: oxkeeper_result
       changed_when: false
       failed_when: false

@@ -13,14 +13,13 @@ mod trial;
 
 use crate::consensus::extension::Consent;
 use crate::consensus::rehearsal::{Rehearsal, RehearsalReport};
-use crate::consensus::zab::{LinkId, ServerId, Voters};
+use crate::consensus::successor::{Candidates, is_much_slower};
+use crate::consensus::zab::{LinkId, ServerId};
 use crate::member::settings::Preference;
 use crate::mutant::{self, Mutant};
 use std::collections::BTreeMap;
 use trial::{Progress, Trial};
 
-/// A round trip is much slower if it takes at least twice as long, after this much is taken off for noise.
-const NOISE_MS: i64 = 10;
 /// When an early election may be undone. Before this time its members may still be rejoining, with held clients.
 const UNDO_AFTER_MS: std::ops::Range<i64> = 5_000..300_000;
 /// The pause after a failed trial. It doubles, because each trial writes to the members' disks.
@@ -32,7 +31,7 @@ const DOUBLINGS_MAX: u32 = 6;
 
 /// What a serving leader knows.
 pub(in crate::member) struct Facts {
-    pub voters: Voters,
+    pub candidates: Candidates,
     pub learners: Vec<Learner>,
     pub is_healthy: bool,
     /// A hand-over before the deposed leader's return would give the sessions of dead clients a new timeout (CALM-5).
@@ -67,10 +66,10 @@ pub(in crate::member) enum Action {
 }
 
 enum Reason {
-    /// With the voters that have been healthy for long enough, in the order of the list.
+    /// With the voters that have been healthy for long enough.
     Preferred(Vec<ServerId>),
-    /// With the leader that the early election has replaced, and the round trip of its writes.
-    Undo { former: ServerId, before_ms: i64 },
+    /// With the leader that the early election has replaced.
+    Undo(ServerId),
 }
 
 /// The last hand-over of this member, until it has succeeded or failed.
@@ -190,10 +189,9 @@ impl Placement {
             Progress::Waits => return None,
             Progress::NeedsRehearsal => return Some(Action::Rehearse),
             Progress::Failed(why) => Err(why),
-            Progress::Rehearsed(rehearsal) => {
-                let candidates = reason.candidates(self.me, facts, rehearsal);
-                trial.choose(&candidates, facts, rehearsal)
-            }
+            Progress::Rehearsed(rehearsal) => trial
+                .choose(&reason.successors(&facts.candidates, rehearsal), facts, rehearsal)
+                .unwrap_or_else(|| Err(reason.lack_of_successors().into())),
         };
 
         self.trial = None;
@@ -240,8 +238,7 @@ impl Placement {
         let (deposed, _) = self.deposed.filter(|(_, since_ms)| UNDO_AFTER_MS.contains(&(now_ms - since_ms)))?;
         let before_ms = deposed.round_trip_ms?;
 
-        is_much_slower(self.epoch?.round_trip_ms?, before_ms)
-            .then_some(Reason::Undo { former: deposed.leader, before_ms })
+        is_much_slower(self.epoch?.round_trip_ms?, before_ms).then_some(Reason::Undo(deposed.leader))
     }
 
     fn hand_over(&mut self, successor: ServerId, reason: &Reason, preference: &Preference, now_ms: i64) -> Action {
@@ -249,7 +246,7 @@ impl Placement {
 
         let probation_ms = match reason {
             Reason::Preferred(_) => PROBATION_DELAYS * preference.delay_ms,
-            Reason::Undo { .. } => 0,
+            Reason::Undo(_) => 0,
         };
         self.attempt = Some(Attempt { successor, probation_ms });
         self.attempts = self.attempts.saturating_add(1);
@@ -271,7 +268,7 @@ impl Placement {
 
 impl Learner {
     fn may_lead(&self, facts: &Facts) -> bool {
-        self.is_voter && facts.voters.weight(self.id) > 0
+        self.is_voter && facts.candidates.voters.weight(self.id) > 0
     }
 }
 
@@ -279,39 +276,31 @@ impl Reason {
     fn text(&self) -> &'static str {
         match self {
             Reason::Preferred(_) => "failover.preferredLeaders lists another voter",
-            Reason::Undo { .. } => "an early election has made writes much slower",
+            Reason::Undo(_) => "an early election has made writes much slower",
         }
     }
 
     /// The voters that would serve this purpose, the best one first.
-    fn candidates(&self, me: ServerId, facts: &Facts, rehearsal: &Rehearsal) -> Vec<ServerId> {
-        let (former, before_ms) = match self {
-            Reason::Preferred(ready) => return ready.clone(),
-            Reason::Undo { former, before_ms } => (*former, *before_ms),
-        };
-        let Some(own_ms) = quorum_round_trip_ms(me, &facts.voters, rehearsal) else { return Vec::new() };
+    fn successors(&self, candidates: &Candidates, rehearsal: &Rehearsal) -> Vec<ServerId> {
+        match self {
+            Reason::Preferred(ready) => {
+                candidates.ranking(Some(rehearsal)).into_iter().filter(|id| ready.contains(id)).collect()
+            }
+            Reason::Undo(former) => {
+                let round_trip_ms = |id| candidates.quorum_round_trip_ms(id, rehearsal);
+                let Some(own_ms) = round_trip_ms(candidates.leader) else { return Vec::new() };
+                let is_much_nearer = |id: &ServerId| round_trip_ms(*id).is_some_and(|ms| is_much_slower(own_ms, ms));
 
-        let followers = facts.learners.iter().filter(|learner| learner.may_lead(facts));
-        let timed = followers.filter_map(|it| Some((it.id, quorum_round_trip_ms(it.id, &facts.voters, rehearsal)?)));
-        let mut faster = Vec::from_iter(timed.filter(|(_, ms)| is_much_slower(own_ms, *ms)));
-
-        // The former leader may fall silent again, so a neighbour that is as fast goes first.
-        faster.sort_by_key(|&(id, ms)| (is_much_slower(ms, before_ms), id == former, ms));
-        faster.into_iter().map(|(id, _)| id).collect()
+                let ranking = Candidates { deposed: Some(*former), ..candidates.clone() }.ranking(Some(rehearsal));
+                ranking.into_iter().filter(is_much_nearer).collect()
+            }
+        }
     }
-}
 
-fn is_much_slower(round_trip_ms: i64, than_ms: i64) -> bool {
-    round_trip_ms >= 2 * than_ms + NOISE_MS
-}
-
-/// The time in which a quorum would answer this leader.
-fn quorum_round_trip_ms(leader: ServerId, voters: &Voters, rehearsal: &Rehearsal) -> Option<i64> {
-    let dialled = |from, to| Some(rehearsal.parts.get(&from)?.dials.get(&to)?.round_trip_ms);
-    // A busy host lengthens single round trips, and never shortens one.
-    let round_trip =
-        |id| if id == leader { Some(0) } else { dialled(id, leader).into_iter().chain(dialled(leader, id)).min() };
-
-    let is_enough = |limit_ms: &i64| voters.is_quorum(|id| round_trip(id).is_some_and(|ms| ms <= *limit_ms));
-    voters.ids().filter_map(round_trip).filter(is_enough).min()
+    fn lack_of_successors(&self) -> &'static str {
+        match self {
+            Reason::Preferred(_) => "the preferred voter has other data than this leader",
+            Reason::Undo(_) => "no follower is much nearer to a quorum than this leader",
+        }
+    }
 }

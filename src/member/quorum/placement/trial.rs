@@ -110,21 +110,21 @@ impl Trial {
         facts.learners.iter().all(|learner| learner.is_voter || has_finished(&learner.link))
     }
 
-    /// The first of the candidates that passes. The error is the obstacle of the first one.
+    /// The first of the candidates that passes. The error is the obstacle of the first one. `None` without a candidate.
     pub(super) fn choose(
         &self,
         candidates: &[ServerId],
         facts: &Facts,
         rehearsal: &Rehearsal,
-    ) -> Result<ServerId, String> {
+    ) -> Option<Result<ServerId, String>> {
         let mut first_obstacle = None;
         for &candidate in candidates {
             match self.check(candidate, facts, rehearsal) {
                 Err(why) if !mutant::is(Mutant::HandOverUnproven) => _ = first_obstacle.get_or_insert(why),
-                _ => return Ok(candidate),
+                _ => return Some(Ok(candidate)),
             }
         }
-        Err(first_obstacle.unwrap_or_else(|| "no follower is much nearer to a quorum than this leader".into()))
+        first_obstacle.map(Err)
     }
 
     fn check(&self, successor: ServerId, facts: &Facts, rehearsal: &Rehearsal) -> Result<(), String> {

@@ -8,6 +8,7 @@ use crate::member::clients::lease::{Leases, Proof};
 use crate::member::clients::sessions::Revalidator;
 use crate::member::context::Context;
 use crate::member::quorum::Quorum;
+use crate::member::replica::digests::Digests;
 use crate::member::role::Learning;
 use crate::member::role::consent::consent;
 use crate::member::{Now, SharedTree};
@@ -20,13 +21,14 @@ impl Learning {
         &mut self,
         clients: &mut Clients,
         quorum: &Quorum,
+        digests: &Digests,
         cx: &mut Context<impl SharedTree>,
     ) {
         let changes = clients.update_claims(cx.settings, cx.now);
 
         if self.has_extension {
             self.send_claims(&changes, &mut clients.engine.sessions, cx);
-            cx.send(self.link, self.heartbeat(clients, quorum, cx).packet());
+            cx.send(self.link, self.heartbeat(clients, quorum, digests, cx).packet());
             self.send_express_if_late(&clients.leases, quorum, cx);
         } else if changes.has_swept || !changes.claims.is_empty() {
             self.report_sessions(&mut clients.engine.sessions, cx);
@@ -56,10 +58,21 @@ impl Learning {
         }
     }
 
-    fn heartbeat(&self, clients: &Clients, quorum: &Quorum, cx: &Context<impl SharedTree>) -> Extension {
+    fn heartbeat(
+        &self,
+        clients: &Clients,
+        quorum: &Quorum,
+        digests: &Digests,
+        cx: &Context<impl SharedTree>,
+    ) -> Extension {
         let leases = &clients.leases;
         let has_stock_observers = self.learners.links().any(|link| !self.learners.has_extension(link));
-        let heartbeat = Heartbeat { sent_ms: cx.now.ms(), causes: quorum.vitals.own_causes(), has_stock_observers };
+        let heartbeat = Heartbeat {
+            sent_ms: cx.now.ms(),
+            causes: quorum.vitals.own_causes(),
+            has_stock_observers,
+            has_other_data: !digests.agree(),
+        };
 
         // A heartbeat that is still unanswered shows a new lag one round trip sooner. If the cause is a frozen leader
         // instead, that leader does not pass the request for a longer timeout on.

@@ -75,7 +75,9 @@ impl<S: SharedTree> Step<'_, S> {
         match (&mut self.role, &self.quorum) {
             _ if !self.cx.status.is_in_epoch() => {}
             (Role::Leading(leading), Some(quorum)) => leading.send_heartbeat(self.clients, quorum, &mut self.cx),
-            (Role::Learning(learning), Some(quorum)) => learning.send_heartbeat(self.clients, quorum, &mut self.cx),
+            (Role::Learning(learning), Some(quorum)) => {
+                learning.send_heartbeat(self.clients, quorum, &self.replica.digests, &mut self.cx)
+            }
             _ => {}
         }
     }

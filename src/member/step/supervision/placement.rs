@@ -1,11 +1,11 @@
 //! Collects the facts on which a leader decides to hand over by itself. Must not change any state.
 
 use super::facts::View;
-use crate::consensus::zab::{LinkId, Voters};
+use crate::consensus::zab::LinkId;
 use crate::member::clients::Clients;
 use crate::member::quorum::placement::{Facts, Learner};
+use crate::member::role::Leading;
 use crate::member::role::consent::consent;
-use crate::member::role::{Leading, Phase};
 
 impl View<'_> {
     /// The shortest time in which a quorum has answered the leader of this epoch.
@@ -19,12 +19,12 @@ impl View<'_> {
     /// `None` unless this member leads and could hand over.
     pub(super) fn placement_facts(&self, clients: &Clients) -> Option<Facts> {
         let View { quorum, settings, now, .. } = *self;
-        let may_yield = |it: &&Leading| matches!(it.phase, Phase::Serving(_)) && !it.leader.reconfigures();
-        let leading = self.role.leading().filter(may_yield)?;
+        let leading = self.role.leading()?;
+        let candidates = quorum.candidates(self.role, None, settings).ok()?;
         let trial = quorum.placement.trial();
 
         Some(Facts {
-            voters: Voters::of(quorum.membership.active()),
+            candidates,
             learners: leading.learners.links().filter_map(|link| self.learner_on(link, leading)).collect(),
             is_healthy: !quorum.vitals.is_sick(quorum.me),
             awaits_predecessor: clients.succession.awaits_predecessor(self.status.epoch(), now.ms()),

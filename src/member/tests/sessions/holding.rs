@@ -340,8 +340,8 @@ fn a_leader_hands_over_once_its_successor_has_everything() {
     let mut world = World::leader();
     let client = world.connect_with_quorum();
     world.create(client, 1, "/a", 0);
-    assert!(world.member.successor(Some(3)).unwrap_err().contains("not following"));
-    assert!(world.member.successor(Some(9)).unwrap_err().contains("not a voter"));
+    assert!(world.member.candidates(Some(3)).is_err_and(|why| why.contains("not following")));
+    assert!(world.member.candidates(Some(9)).is_err_and(|why| why.contains("not a voter")));
     world.input(Input::MoveLeader(Some(2)));
     world.settle();
     assert_eq!(world.member.elected(), Some(1));
@@ -416,8 +416,8 @@ fn a_leader_does_not_hand_over_to_a_voter_of_weight_0() {
     let servers = format!("group.1=1:2\nweight.1=1\nweight.2=0\n{}", servers(&[1, 2], &[], 0));
     let mut world = Setup { servers: Some(servers), ..Setup::ensemble(&[1, 2], &[]) }.lead();
     world.join(2, kind::FOLLOWERINFO);
-    assert!(world.member.successor(Some(2)).unwrap_err().contains("weight 0"));
-    assert!(world.member.successor(None).unwrap_err().contains("no other voter"));
+    assert!(world.member.candidates(Some(2)).is_err_and(|why| why.contains("weight 0")));
+    assert!(world.member.candidates(None).unwrap().choose(None, None).unwrap_err().contains("no other voter"));
 }
 
 #[test]

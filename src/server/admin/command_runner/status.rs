@@ -185,6 +185,7 @@ impl CommandRunner {
             session_secrets: driver.session_secrets.report(),
             confinement: driver.confinement.report(),
             rehearsal: driver.rehearsal().map(without_causes),
+            preferred_leaders: Some(driver.member(Member::preferred_leaders)),
             rehearsal_unit_ms: sync_limit_ms.map(rehearsal::unit_ms),
             ..Report::default()
         }

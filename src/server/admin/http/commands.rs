@@ -162,7 +162,7 @@ async fn run_action(shared: &Shared, requested_name: &str, post: bool, request: 
     if !request.body().is_end_stream() {
         return refuse(StatusCode::BAD_REQUEST, "the request must have no body; put id in the URL: move_leader?id=3");
     }
-    move_leader::run(running, parameters.get("id"), parameters.get("rehearse")).await
+    move_leader::run(running, &shared.settings.ensemble, parameters.get("id"), parameters.get("rehearse")).await
 }
 
 async fn fields(

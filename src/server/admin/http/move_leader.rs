@@ -2,11 +2,14 @@
 
 use super::Running;
 use super::commands::document;
+use super::page_ensemble::EnsembleView;
+use crate::consensus::rehearsal::Rehearsal;
+use crate::consensus::successor::Move;
 use crate::consensus::zab::ServerId;
 use crate::member::{Input, Member};
 use crate::server::driver::Driver;
 use crate::server::threads::blocking;
-use crate::survey::{Handover, Move, has_missed_any};
+use crate::survey::has_missed_any;
 use crate::telemetry::admin::json;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -18,12 +21,25 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
 
 /// `id` names the successor; without it, the leader chooses. `rehearse=false` omits the rehearsal.
-pub(super) async fn run(running: &Running, id: Option<&String>, rehearse: Option<&String>) -> Response {
+pub(super) async fn run(
+    running: &Running,
+    ensemble: &EnsembleView,
+    id: Option<&String>,
+    rehearse: Option<&String>,
+) -> Response {
     let Ok(rehearses) = rehearse.map_or(Ok(true), |text| text.parse()) else {
         return document(StatusCode::BAD_REQUEST, &json::refusal(NAME, "the parameter rehearse must be true or false"));
     };
+    let Ok(wanted) = id.map(|id| id.parse()).transpose() else {
+        let why = "the parameter id must be the number of a server line";
+        return document(StatusCode::BAD_REQUEST, &json::refusal(NAME, why));
+    };
 
-    match hand_over(running, id, rehearses).await {
+    let moved = match choose(running, ensemble, wanted, rehearses).await {
+        Ok(planned) => hand_over(running, planned).await,
+        Err(why) => Err((StatusCode::CONFLICT, why)),
+    };
+    match moved {
         Ok(Move { successor, left_behind }) => {
             let left_behind = left_behind.into_iter().map(|(id, _)| id).collect();
             let fields = [
@@ -38,19 +54,45 @@ pub(super) async fn run(running: &Running, id: Option<&String>, rehearse: Option
     }
 }
 
-async fn hand_over(running: &Running, id: Option<&String>, rehearses: bool) -> Result<Move, (StatusCode, String)> {
-    let not_an_id = |_| (StatusCode::BAD_REQUEST, "the parameter id must be the number of a server line".to_owned());
-    let (driver, wanted) = (running.driver.clone(), id.map(|id| id.parse()).transpose().map_err(not_an_id)?);
-    let refused = |why| (StatusCode::CONFLICT, why);
+/// Gathers what the core cannot know: a fresh rehearsal, and the digests of Java members.
+async fn choose(
+    running: &Running,
+    ensemble: &EnsembleView,
+    wanted: Option<ServerId>,
+    rehearses: bool,
+) -> Result<Move, String> {
+    running.driver.member(|member| member.candidates(wanted))?;
 
-    let successor = driver.member(|member| member.successor(wanted)).map_err(refused)?;
-    let mut planned = Move { successor, left_behind: Vec::new() };
-    if rehearses {
-        let driver = driver.clone();
-        let chosen = blocking(move || rehearsed_successor(&driver, wanted)).await;
-        planned = chosen.unwrap_or_else(|_| Err("cannot start a thread for the rehearsal".into())).map_err(refused)?;
+    let mut differing = Vec::new();
+    if wanted.is_none() {
+        differing.clone_from(&ensemble.survey(running, Duration::ZERO).await.differing);
     }
 
+    let mut rehearsal = None;
+    if rehearses {
+        let driver = running.driver.clone();
+        let rehearsed =
+            blocking(move || rehearse(&driver)).await.map_err(|_| "cannot start a thread for the rehearsal")?;
+        rehearsal = Some(rehearsed.ok_or("the rehearsal of the election has not finished in time")?);
+    }
+
+    let mut candidates = running.driver.member(|member| member.candidates(wanted))?;
+    for follower in &mut candidates.followers {
+        follower.has_other_data |= differing.contains(&follower.id);
+    }
+    candidates.choose(wanted, rehearsal.as_ref())
+}
+
+/// Waits for a fresh rehearsal, and for another if the first has left a follower out.
+fn rehearse(driver: &Driver) -> Option<Rehearsal> {
+    let following = Vec::from_iter(driver.member(Member::followers).into_iter().flatten().map(|(id, _)| id));
+
+    let first = driver.rehearse()?;
+    if has_missed_any(&first, &following) { driver.rehearse() } else { Some(first) }
+}
+
+async fn hand_over(running: &Running, planned: Move) -> Result<Move, (StatusCode, String)> {
+    let driver = running.driver.clone();
     let successor = planned.successor;
     let epoch = driver.status().epoch_start;
     // The step may wait for the disk.
@@ -69,30 +111,4 @@ async fn hand_over(running: &Running, id: Option<&String>, rehearses: bool) -> R
         Ok(leader) => Err((StatusCode::CONFLICT, format!("server.{leader} was elected instead of server.{successor}"))),
         Err(_) => Err((StatusCode::GATEWAY_TIMEOUT, "this server has no new leader yet; see its log".to_owned())),
     }
-}
-
-/// The `wanted` follower, or the one that has logged most, if it can take over. Waits for a fresh rehearsal.
-fn rehearsed_successor(driver: &Driver, wanted: Option<ServerId>) -> Result<Move, String> {
-    let rehearse = || driver.rehearse().ok_or("the rehearsal of the election has not finished in time");
-    let following = Vec::from_iter(driver.member(Member::followers).into_iter().flatten().map(|(id, _)| id));
-
-    let mut rehearsal = rehearse()?;
-    if has_missed_any(&rehearsal, &following) {
-        rehearsal = rehearse()?;
-    }
-    let leader = driver.server_id();
-
-    driver.member(|member| {
-        let first = member.successor(wanted)?;
-        let ensemble = member.configuration().ok_or("this server has no configuration")?.active;
-
-        let mut followers = member.followers().unwrap_or_default();
-        followers.sort_by_key(|&(id, zxid)| std::cmp::Reverse((id == first, zxid, id)));
-        let followers = Vec::from_iter(followers.into_iter().map(|(id, _)| id));
-
-        let is_candidate =
-            |id: &ServerId| wanted.is_none_or(|wanted| wanted == *id) && member.successor(Some(*id)).is_ok();
-        let candidates = Vec::from_iter(followers.iter().copied().filter(is_candidate));
-        Handover { ensemble: &ensemble, leader, followers }.choose(&rehearsal, &candidates)
-    })
 }

@@ -1,4 +1,4 @@
-//! Surveys the ensemble for the web page, and finds the other members' pages. `page_relay` asks those.
+//! Surveys the ensemble for the web page and for `move_leader`, and finds the other members' pages. `page_relay` asks those.
 
 use super::Running;
 use crate::config::Config;
@@ -67,6 +67,8 @@ pub(super) struct Survey {
     pub fields: Value,
     /// It includes the members that have stopped responding.
     pub places: BTreeMap<i64, Place>,
+    /// The members whose digests differ from the leader's.
+    pub differing: Vec<i64>,
 }
 
 pub(super) struct EnsembleView {
@@ -101,15 +103,17 @@ impl EnsembleView {
             let report = runner.status_report(0);
             let (id, address) = (report.id, runner.own_address(&report));
 
+            let mut differing = Vec::new();
             let fields = match prober.survey_from(&[Seed { address, report }], Some(&|| runner.status_report(0))) {
                 Ok(mut status) => {
                     follow_places(&prober, &mut status, &mut places);
+                    differing.extend(status.members.iter().filter(|one| one.has_other_data()).map(|one| one.id));
                     let pages = BTreeMap::from_iter(places.iter().map(|(id, place)| (id, place.page(prefers_https))));
                     json!({ "own_id": id, "status": status, "pages": pages })
                 }
                 Err(why) => json!({ "error": why }),
             };
-            Survey { fields, places }
+            Survey { fields, places, differing }
         };
         let survey = Arc::new(blocking(survey).await.unwrap_or_default());
         latest.insert((Instant::now(), survey)).1.clone()
