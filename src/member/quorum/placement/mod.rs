@@ -6,7 +6,7 @@
 //! - The operator has listed the preferred voters. The leader is not among them, and one has been healthy for long.
 //! - Without such a list: an early election, which Apache ZooKeeper would not have held, has made writes much slower.
 //!
-//! A leader that its predecessor has named stays. So the operator's `move-leader` holds, and lists that disagree cause
+//! A leader that its predecessor has named stays for that epoch. So the operator's `move-leader` holds, and lists that disagree cause
 //! one hand-over instead of many.
 
 mod trial;
@@ -84,7 +84,9 @@ pub(in crate::member) struct Placement {
     unit_ms: i64,
     /// The current epoch or, between two, the last one.
     epoch: Option<Epoch>,
-    /// The last leader has voted for this member as its successor, and no other member has led since.
+    /// The leader of that epoch has voted for this member as its successor.
+    is_nominated: bool,
+    /// This member leads that epoch because it was nominated.
     is_named: bool,
     /// The epoch that an early election has ended, and when this member began to lead in its place.
     deposed: Option<(Epoch, i64)>,
@@ -110,8 +112,8 @@ impl Placement {
     /// This member begins to serve under `leader`.
     pub(crate) fn begin_epoch(&mut self, leader: ServerId, is_early: bool, now_ms: i64) {
         let before = self.epoch.replace(Epoch { leader, round_trip_ms: None });
+        self.is_named = std::mem::take(&mut self.is_nominated) && leader == self.me;
         if leader != self.me {
-            self.is_named = false;
             self.deposed = None;
         } else if is_early {
             self.deposed = before.map(|epoch| (epoch, now_ms));
@@ -135,7 +137,7 @@ impl Placement {
     /// A voter has voted for this member, with the claim of a longer log that marks a hand-over.
     pub(crate) fn nominated_by(&mut self, voter: ServerId) {
         let is_leader = voter != self.me && self.epoch.is_some_and(|epoch| epoch.leader == voter);
-        self.is_named |= is_leader && !mutant::is(Mutant::NamedLeaderMovesOn);
+        self.is_nominated |= is_leader && !mutant::is(Mutant::NamedLeaderMovesOn);
     }
 
     /// Whether this member has received the leadership in a hand-over.
@@ -145,6 +147,7 @@ impl Placement {
 
     /// A reload has changed the list, which is then the operator's latest wish.
     pub(crate) fn list_changed(&mut self) {
+        self.is_nominated = false;
         self.is_named = false;
         self.forget_failures();
         self.start_afresh();
