@@ -7,6 +7,7 @@ pub(super) mod failover;
 pub(super) mod healing;
 pub(super) mod health;
 pub(super) mod hold_watch;
+pub(super) mod join_watch;
 pub(super) mod placement;
 pub(super) mod rehearsal;
 pub(super) mod slow_disk;
@@ -27,6 +28,7 @@ use failover::Failover;
 use healing::GuardLog;
 use health::Vitals;
 use hold_watch::HoldWatch;
+use join_watch::JoinWatch;
 use placement::Placement;
 use rehearsal::Rehearser;
 use slow_disk::DiskLag;
@@ -44,6 +46,7 @@ pub(super) struct Quorum {
     pub undecided: Option<Undecided>,
     pub guard_log: GuardLog,
     pub failover: Failover,
+    pub join_watch: JoinWatch,
     pub reports: VoterReports,
     pub rehearser: Rehearser,
     pub placement: Placement,
@@ -87,6 +90,7 @@ impl Quorum {
             undecided: None,
             guard_log: Default::default(),
             failover: Failover::new(membership.me(), settings.health),
+            join_watch: JoinWatch::new(membership.me(), settings.health),
             reports: VoterReports::new(settings.health),
             rehearser: Rehearser::new(membership.me(), settings.health),
             placement: Placement::new(membership.me(), settings.health.unit_ms),

@@ -16,6 +16,8 @@ pub(in crate::member) struct VoterReports {
     recipients: BTreeSet<ServerId>,
     /// The last report of each voter, and when it arrived.
     received: BTreeMap<ServerId, (VoterReport, i64)>,
+    /// For each voter that has reported: when its last report or vote arrived.
+    heard_ms: BTreeMap<ServerId, i64>,
     /// For each voter that is known to run: since when its election link has not been seen to work both ways.
     unproven_since_ms: BTreeMap<ServerId, i64>,
     /// The questions and answers in the last report of each voter.
@@ -25,8 +27,8 @@ pub(in crate::member) struct VoterReports {
 
 impl VoterReports {
     pub(crate) fn new(times: HealthTimes) -> Self {
-        let (recipients, received, unproven_since_ms, pre_votes, sent) = Default::default();
-        VoterReports { times, recipients, received, unproven_since_ms, pre_votes, sent }
+        let (recipients, received, heard_ms, unproven_since_ms, pre_votes, sent) = Default::default();
+        VoterReports { times, recipients, received, heard_ms, unproven_since_ms, pre_votes, sent }
     }
 
     /// A notification of a listed member has arrived. Without the extension, another program has taken its place.
@@ -34,15 +36,36 @@ impl VoterReports {
         let Some(extension) = extension else {
             self.recipients.remove(&from);
             self.received.remove(&from);
+            self.heard_ms.remove(&from);
             self.pre_votes.remove(&from);
             return;
         };
-        let Some(report) = extension.voter_report() else { return };
+        let Some(report) = extension.voter_report() else {
+            self.heard_ms.entry(from).and_modify(|heard_ms| *heard_ms = now_ms);
+            return;
+        };
+
+        self.heard_ms.insert(from, now_ms);
         if report.receives.contains(&me) {
             self.unproven_since_ms.entry(from).and_modify(|since_ms| *since_ms = now_ms);
         }
         self.received.insert(from, (report.clone(), now_ms));
         self.pre_votes.insert(from, extension.pre_vote().cloned().unwrap_or_default());
+    }
+
+    /// When the last report or vote of this voter arrived. `None` if it has never reported.
+    pub(crate) fn heard_ms(&self, voter: ServerId) -> Option<i64> {
+        self.heard_ms.get(&voter).copied()
+    }
+
+    /// Whether `voter` has recently reported that the reports of `other` do not reach it.
+    pub(crate) fn misses(&self, voter: ServerId, other: ServerId, now_ms: i64) -> bool {
+        self.recent(now_ms).any(|(id, report)| id == voter && !report.receives.contains(&other))
+    }
+
+    /// The time after which a report is repeated.
+    pub(crate) fn interval_ms(&self) -> i64 {
+        self.times.unit_ms / 2
     }
 
     /// The open questions of the other voters.
@@ -117,7 +140,7 @@ impl VoterReports {
 
     /// The members to which this report is due: it is sent when it changes, and regularly.
     pub(crate) fn take_due(&mut self, report: &Extension, now_ms: i64) -> Vec<ServerId> {
-        if *report == self.sent.0 && now_ms - self.sent.1 < self.times.unit_ms / 2 {
+        if *report == self.sent.0 && now_ms - self.sent.1 < self.interval_ms() {
             return Vec::new();
         }
         self.sent = (report.clone(), now_ms);

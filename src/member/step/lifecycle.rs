@@ -110,6 +110,7 @@ impl<S: SharedTree> Step<'_, S> {
         let is_early = self.quorum.as_ref().is_some_and(|quorum| quorum.hold_watch.has_left_early());
         if let Some(quorum) = self.quorum {
             quorum.hold_watch.reset();
+            quorum.join_watch.begin_serving();
             quorum.candidacy.begin_serving();
             let leader = self.role.leader(quorum.me).expect("a member that serves has a leader");
             quorum.placement.begin_epoch(leader, is_early, self.cx.now.ms());

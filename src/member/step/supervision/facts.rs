@@ -7,6 +7,7 @@ use crate::member::quorum::Quorum;
 use crate::member::quorum::failover;
 use crate::member::quorum::health::{self, Cause, Health, LearnerFacts, Sickness};
 use crate::member::quorum::hold_watch::{self, Activity};
+use crate::member::quorum::join_watch;
 use crate::member::role::{Leading, Role};
 use crate::member::{Member, Mode, Now, Settings, Status};
 
@@ -171,6 +172,25 @@ impl View<'_> {
             proven_ms: self.current_ms(),
             timeout_ms: settings.health.leader_timeout_ms.max(needed_ms),
             may_depose: role.mode() == Mode::Following && learning.is_some_and(|it| it.news.report.is_replaceable),
+            voters: Voters::of(quorum.membership.active()),
+        })
+    }
+
+    /// `None` unless this member has elected another server, and has no proof yet that this server leads.
+    pub(super) fn join_facts(&self) -> Option<join_watch::Facts> {
+        let View { role, quorum, leases, settings, .. } = *self;
+        let (leader, received_ms) = match role {
+            Role::Connecting(_, dial) => (dial.leader, 0),
+            Role::Learning(learning) if learning.serves() && leases.proven_ms().is_some() => return None,
+            Role::Learning(learning) => (learning.dial.leader, learning.news.received_ms),
+            _ => return None,
+        };
+        let needed_ms = quorum.leader_timeout_for(leases.round_trip_ms(), leases, settings);
+
+        Some(join_watch::Facts {
+            leader,
+            heard_ms: received_ms.max(quorum.reading_since_ms),
+            timeout_ms: settings.health.leader_timeout_ms.max(needed_ms.min(settings.times.sync_ms / 2)),
             voters: Voters::of(quorum.membership.active()),
         })
     }

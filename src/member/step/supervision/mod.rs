@@ -1,6 +1,6 @@
-//! Drives `failover`, `health`, `hold_watch`, `placement`, `rehearsal` and `slow_disk` of [`crate::member::quorum`]
-//! from the heartbeat timer and from the reports on the election port, and carries out their decisions.
-//! Also ends a role whose tree is in doubt.
+//! Drives `failover`, `health`, `hold_watch`, `join_watch`, `placement`, `rehearsal` and `slow_disk` of
+//! [`crate::member::quorum`] from the heartbeat timer and from the reports on the election port, and carries out their
+//! decisions. Also ends a role whose tree is in doubt.
 
 mod facts;
 mod placement;
@@ -46,9 +46,8 @@ impl<S: SharedTree> Step<'_, S> {
             self.watch_disk();
             self.watch_leader();
             self.send_heartbeat();
-        } else if let Role::Leading(leading) = self.role {
-            // A leader that saves a configuration on a slow disk is not silent.
-            leading.report_to_learners(quorum, &mut self.cx);
+        } else {
+            quorum.report_during_barrier(self.role, &self.clients.leases, &mut self.cx);
         }
         self.watch_health(is_blocked);
         self.watch_hold();
@@ -213,8 +212,12 @@ impl<S: SharedTree> Step<'_, S> {
             facts.limit_timeout(self.cx.settings.health, self.cx.now, shortest_session_ms);
         }
         let rehearsal_facts = view.rehearsal_facts(facts.as_ref());
+        let join_facts = view.join_facts();
 
         let Some(quorum) = self.quorum else { return };
+        if let Some(facts) = join_facts {
+            quorum.watch_elected_leader(&facts, &mut self.clients.succession, &mut self.cx);
+        }
         let forecast = quorum.rehearse(&rehearsal_facts, &self.clients.leases, &mut self.cx);
         if let Some(facts) = facts {
             let me = quorum.me;

@@ -1,12 +1,13 @@
-//! What a member tells the other voters about its leader, and what it notes of theirs. Must not end a role:
-//! [`super`] acts on the verdict of `failover`.
+//! What a member tells the other voters about its leader, and what it notes of theirs. It acts on the verdict of
+//! `join_watch`, and [`super`] on that of `failover`.
 
 use crate::consensus::election::{Notification, PeerState};
 use crate::consensus::extension::{Extension, Field, Leadership, PreVote, VoterReport};
 use crate::consensus::zab::ServerId;
 use crate::member::clients::lease::Leases;
+use crate::member::clients::session_expiry::Succession;
 use crate::member::context::Context;
-use crate::member::quorum::Quorum;
+use crate::member::quorum::{Quorum, join_watch};
 use crate::member::role::Role;
 use crate::member::{Now, Output, SharedTree};
 
@@ -70,6 +71,38 @@ impl Quorum {
         let is_dispensable = self.election.membership().is_quorum(|id| id != leader);
         if is_dispensable {
             self.failover.avoid(Leadership { leader, epoch: self.election.vote().epoch }, now.ms());
+        }
+    }
+
+    /// Leaves an elected leader that has fallen silent before it has confirmed a heartbeat of this member.
+    pub(super) fn watch_elected_leader(
+        &mut self,
+        facts: &join_watch::Facts,
+        succession: &mut Succession,
+        cx: &mut Context<impl SharedTree>,
+    ) {
+        if cx.ending.is_some() {
+            return;
+        }
+        let Some(silence_ms) = self.join_watch.tick(facts, &self.reports, cx.now) else { return };
+
+        // It may have begun to serve, and clients may wait there.
+        let epoch =
+            if cx.status.is_in_epoch() { cx.status.epoch() } else { self.election.vote().epoch.saturating_add(1) };
+        let leadership = Leadership { leader: facts.leader, epoch };
+        succession.deposed(leadership, cx.now.ms() - silence_ms + cx.settings.times.sync_ms);
+
+        self.avoid_failed_leader(Some(facts.leader), true, cx.now);
+        cx.end_role(format!("it has been silent for {silence_ms} ms since its election, and a quorum misses it"));
+    }
+
+    /// A leader that waits for a slow disk is not silent. Nor is a voter that the others may be electing.
+    pub(super) fn report_during_barrier(&mut self, role: &Role, leases: &Leases, cx: &mut Context<impl SharedTree>) {
+        if let Role::Leading(leading) = role {
+            leading.report_to_learners(self, cx);
+        }
+        if role.leader(self.me).is_none_or(|leader| leader == self.me) {
+            self.send_voter_report(role, leases, cx);
         }
     }
 
