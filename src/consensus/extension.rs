@@ -128,6 +128,11 @@ pub(crate) enum Field {
         epoch: i64,
         sessions: Vec<(SessionId, i64)>,
     },
+    /// In LEADERINFO: the last epoch whose leader named the sender as its successor. Releases up to 2.0.0 do not send it.
+    NamedIn(i64),
+    /// Follows a learner's first [`Field::Claims`] to such a successor: for how many milliseconds the sessions of its held
+    /// connections had been silent.
+    HeldSilences(Vec<(SessionId, i64)>),
 }
 
 /// A learner's link on the leader. An observer that learns from a follower also has its link on that follower.
@@ -306,6 +311,8 @@ impl Field {
                 (17, vec![it.epoch, link, via, it.learner_ms, it.leader_ms, it.quorum_age_ms])
             }
             Field::Rehearsal(report) => (40, report.to_numbers()),
+            Field::NamedIn(epoch) => (63, vec![*epoch]),
+            Field::HeldSilences(pairs) => (64, pairs.iter().flat_map(|(session, ms)| [*session, *ms]).collect()),
             Field::WantsRehearsal => (80, Vec::new()),
             Field::Silences { epoch, sessions } => (18, pairs_to_numbers(*epoch, sessions)),
         }
@@ -355,6 +362,8 @@ impl Field {
             }
             (24, pairs) => Field::Kept(in_pairs(pairs).map(|(id, ms)| (id, ms.clamp(0, MS_MAX))).collect()),
             (40, _) => Field::Rehearsal(RehearsalReport::from_numbers(numbers).ok_or(DecodeError::Value(40))?.into()),
+            (63, &[epoch, ..]) => Field::NamedIn(epoch),
+            (64, pairs) => Field::HeldSilences(in_pairs(pairs).map(|(id, ms)| (id, ms.clamp(0, MS_MAX))).collect()),
             (80, _) => Field::WantsRehearsal,
             (33, _) => Field::LogsTimeouts,
             (30, _) => Field::KeeperWrites,
@@ -463,6 +472,10 @@ impl Extension {
         self.0.iter().find_map(|field| if let Field::MoveLog(progress) = field { Some(*progress) } else { None })
     }
 
+    pub(crate) fn named_in(&self) -> Option<i64> {
+        self.0.iter().find_map(|field| if let Field::NamedIn(epoch) = field { Some(*epoch) } else { None })
+    }
+
     pub(crate) fn pre_vote(&self) -> Option<&PreVote> {
         self.0.iter().find_map(|field| if let Field::PreVote(pre_vote) = field { Some(pre_vote) } else { None })
     }
@@ -538,6 +551,8 @@ mod tests {
             }),
             Field::Silences { epoch: 1, sessions: vec![(-2, 3)] },
             Field::Rehearsal(Box::new(RehearsalReport { round: 3, is_busy: true, ..RehearsalReport::default() })),
+            Field::NamedIn(2),
+            Field::HeldSilences(vec![(-2, 3)]),
             Field::WantsRehearsal,
             Field::HoldsClients,
             Field::MoveLog(moves::Progress { last: Some(Position { epoch: 1, number: 2 }), is_witness: true }),

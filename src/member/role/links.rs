@@ -83,7 +83,9 @@ impl Role {
     ) -> Option<Extension> {
         let is_wanted = if link == LEADER { settings.has_extension } else { self.has_extended_learner(link) };
         let logs_moves = link == LEADER || self.learning().is_none_or(|learning| learning.leader_moves.is_some());
+        let named_in = if self.leading().is_some() { clients.succession.named_in() } else { None };
         let fields = [
+            named_in.map(Field::NamedIn),
             self.has_keeper_writes(settings).then_some(Field::KeeperWrites),
             self.logs_timeouts().then_some(Field::LogsTimeouts),
             settings.is_cumulative.then_some(Field::Cumulative),
@@ -149,6 +151,7 @@ impl Learning {
         let fields = &announcement.0;
 
         self.has_extension = true;
+        self.leader_named_in = announcement.named_in();
         self.leader_moves = announcement.move_log();
         self.has_keeper_writes = fields.contains(&Field::KeeperWrites);
         self.leader_logs_timeouts = fields.contains(&Field::LogsTimeouts);

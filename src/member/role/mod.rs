@@ -34,6 +34,7 @@ use crate::disk::Epochs;
 use crate::reactor::CloseReason;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
+use crate::wire::proto::session::SessionId;
 use admission::{Admission, Window};
 use claims::{Claims, Rounds};
 use containers::ContainerManager;
@@ -229,6 +230,10 @@ pub(super) struct Learning {
     pub has_keeper_writes: bool,
     /// The leader has announced that it logs the longer timeout of a resumed session.
     pub leader_logs_timeouts: bool,
+    /// The leader has announced that the leader of this epoch named it as its successor.
+    pub leader_named_in: Option<i64>,
+    /// What the first heartbeat tells such a leader about the held connections.
+    pub held_silences: Vec<(SessionId, i64)>,
     /// What the leader has announced about its log of moves, if it keeps one.
     pub leader_moves: Option<moves::Progress>,
     /// What the leader has said about the snapshot that it sends.
@@ -260,6 +265,8 @@ impl Learning {
             has_extension: false,
             has_keeper_writes: false,
             leader_logs_timeouts: false,
+            leader_named_in: None,
+            held_silences: Vec::new(),
             leader_moves: None,
             snapshot: None,
             reported_ms: now.ms(),

@@ -182,8 +182,9 @@ impl<S: SharedTree> Step<'_, S> {
             return self.report_received(from, report);
         }
 
-        if notification.nominates(quorum.me, self.role.history().last()) {
-            quorum.placement.nominated_by(from);
+        if notification.nominates(quorum.me, self.role.history().last()) && quorum.placement.nominated_by(from) {
+            let epoch = self.cx.status.last_epoch_start.epoch().into();
+            self.clients.succession.named(epoch, self.cx.now.ms() + self.cx.settings.times.sync_ms);
         }
 
         if extension.and_then(Extension::did_not_serve).is_some()

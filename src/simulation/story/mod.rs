@@ -15,6 +15,7 @@ mod power_cuts;
 mod reconfig;
 mod rehearsals;
 mod round_trips;
+mod successors;
 mod tests;
 
 use super::coverage::Fault;

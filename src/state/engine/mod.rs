@@ -26,7 +26,7 @@ pub(crate) use replay::Divergence;
 pub(crate) use replay::Replay;
 pub(crate) use session_ids::SessionIds;
 pub(crate) use sessions::Connected;
-pub(crate) use sessions::{ConnectionKey, SessionTable, Standing, Touch};
+pub(crate) use sessions::{ConnectionKey, HeldTimeout, SessionTable, Standing, Touch};
 
 use crate::policy::throttle::LogLimiter;
 use crate::security::auth::Policy;

@@ -3,7 +3,10 @@
 //! the table reads it only when the session's bucket is due.
 
 mod client;
+mod continued;
 mod kept;
+
+pub(crate) use continued::HeldTimeout;
 
 use crate::wire::proto::session::{self, SessionId};
 use hashbrown::{HashMap, HashSet};
@@ -270,28 +273,6 @@ impl SessionTable {
     /// The timeout in the tree, or 0 if that lacks the session.
     pub(crate) fn committed_timeout_ms(&self, id: SessionId) -> i32 {
         self.sessions.get(&id).map_or(0, |session| session.committed_timeout_ms)
-    }
-
-    /// The sessions that have no live client on this server, each with the start of its timeout, in no order.
-    pub(crate) fn unused(&self, now_ms: i64) -> impl Iterator<Item = (SessionId, i64)> {
-        let unused = self.sessions.iter().filter(move |(_, it)| !it.is_connected || it.is_silent(now_ms));
-        unused.map(|(id, it)| (*id, it.counts_from_ms()))
-    }
-
-    /// Lets a timeout that an election has restarted at `restarted_ms` count from `earlier_ms`, unless the session has
-    /// shown a sign of life since. Returns whether it does.
-    pub(crate) fn backdate(&mut self, id: SessionId, restarted_ms: i64, earlier_ms: i64) -> bool {
-        let Some(session) = self.sessions.get_mut(&id) else { return false };
-        if session.owner.is_some() || session.touch.is_closing() || session.counts_from_ms() != restarted_ms {
-            return false;
-        }
-
-        session.restarted_ms = earlier_ms;
-        if session.connection.is_none() {
-            session.touch.touch(earlier_ms);
-        }
-        self.renew(id);
-        true
     }
 
     /// Binds a session to its connection.

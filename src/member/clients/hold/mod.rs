@@ -72,6 +72,7 @@ impl Clients {
             leading.leader.take_waiting_clients().into_iter().for_each(|client| refuse_session(client, false, cx));
         }
 
+        self.record_held_timeouts(cx);
         let mut hold = self.connections_to_hold(role.learning(), cx);
         for (connection, timeout_ms) in handshakes {
             hold.push_handshake(connection, timeout_ms, cx.now.ms());
@@ -225,6 +226,9 @@ impl Clients {
             "resuming the clients that waited for a leader"
         );
 
+        if !is_in_doubt {
+            self.continue_held_timeouts(held_epoch, role, cx);
+        }
         if let Role::Learning(learning) = role {
             learning.learner.note_leader_zxid(position.proposed);
             learning.report_sessions(&mut self.engine.sessions, cx);

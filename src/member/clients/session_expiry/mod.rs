@@ -87,6 +87,44 @@ impl Clients {
         }
     }
 
+    /// This member begins to hold its clients. A client that has just sent a packet gets a new timeout anyway.
+    pub(in crate::member) fn record_held_timeouts(&mut self, cx: &Context<impl SharedTree>) {
+        let timeouts = self.engine.sessions.held_timeouts(cx.now.ms());
+        self.succession.held = timeouts.filter(|held| held.silence_ms > cx.settings.health.heartbeat_ms).collect();
+        self.succession.held.sort_unstable_by_key(|held| held.id);
+    }
+
+    /// This member serves again, and has closed the connections of all sessions that have moved. The timeouts of the
+    /// others continue if the leader of `held_epoch` has handed over to the present one.
+    pub(in crate::member) fn continue_held_timeouts(
+        &mut self,
+        held_epoch: i64,
+        role: &mut Role,
+        cx: &Context<impl SharedTree>,
+    ) {
+        let mut timeouts = std::mem::take(&mut self.succession.held);
+        let named_in = role.learning().map_or(self.succession.named_in(), |learning| learning.leader_named_in);
+        if named_in != Some(held_epoch) || cx.status.epoch() != held_epoch + 1 {
+            return;
+        }
+
+        timeouts.retain(|held| self.engine.sessions.continue_held(held, cx.now.ms()));
+        let silences = Vec::from_iter(timeouts.iter().map(|held| (held.id, held.silence_ms)));
+        match role {
+            Role::Learning(learning) => learning.held_silences = silences,
+            _ => self.inherit_held_silences(&silences, cx),
+        }
+    }
+
+    pub(in crate::member) fn inherit_held_silences(
+        &mut self,
+        silences: &[(SessionId, i64)],
+        cx: &Context<impl SharedTree>,
+    ) {
+        let since_ms = cx.status.serving_since_ms;
+        self.succession.inherit_held(silences, &mut self.engine.sessions, since_ms, cx.now.ms());
+    }
+
     pub(in crate::member) fn inherit_silences(
         &mut self,
         epoch: i64,

@@ -1,4 +1,4 @@
-//! Keeps an early election or an automatic hand-over from changing when sessions expire. Must not depend on `Member`.
+//! Keeps an early election or a hand-over from changing when sessions expire. Must not depend on `Member`.
 //!
 //! Not sooner: clients may wait on the deposed leader, which Apache ZooKeeper would have kept for `syncLimit`. So the
 //! timeouts start when that time is up, or when that server has rejoined.
@@ -6,11 +6,14 @@
 //! Not much later: a leader that rejoins tells its successor for how long the unused sessions had been silent. Their
 //! timeouts continue, so repeated elections do not keep a dead client's locks. Every lease of its epoch came from that
 //! leader, so none outlasts these timeouts.
+//!
+//! That leader cannot judge a session that a member still claims, although its client may have vanished. So after a
+//! hand-over, the member that has held the connection tells the successor. It does so behind its claim, which covers its lease.
 
 use crate::consensus::extension::Leadership;
 use crate::consensus::zab::ServerId;
 use crate::mutant::{self, Mutant};
-use crate::state::engine::SessionTable;
+use crate::state::engine::{HeldTimeout, SessionTable};
 use crate::wire::proto::session::SessionId;
 use hashbrown::HashSet;
 use std::collections::BTreeMap;
@@ -25,8 +28,10 @@ struct Deposed {
 #[derive(Default)]
 pub(in crate::member) struct Succession {
     deposed: BTreeMap<ServerId, Deposed>,
-    /// The epoch whose leader has announced a hand-over, and until when that explains an election.
-    announced: Option<(i64, i64)>,
+    /// The last epoch whose leader has named this member as its successor, and until when that explains an election.
+    named: Option<(i64, i64)>,
+    /// The timeouts of the connections that this member holds.
+    pub(super) held: Vec<HeldTimeout>,
     /// The epoch that this server has just led, and the silence of its unused sessions.
     legacy: Option<(i64, Vec<(SessionId, i64)>)>,
     /// On a leader: the sessions whose timeouts continue from the last epoch.
@@ -38,8 +43,13 @@ impl Succession {
         self.deposed.insert(leader, Deposed { epoch, limit_ms, rejoined_ms: None });
     }
 
-    pub(crate) fn hand_over_announced(&mut self, epoch: i64, limit_ms: i64) {
-        self.announced = Some((epoch, limit_ms));
+    /// The leader of `epoch` has named this member as its successor.
+    pub(crate) fn named(&mut self, epoch: i64, limit_ms: i64) {
+        self.named = Some((epoch, limit_ms));
+    }
+
+    pub(crate) fn named_in(&self) -> Option<i64> {
+        self.named.map(|(epoch, _)| epoch)
     }
 
     pub(crate) fn knows(&self, Leadership { leader, epoch }: Leadership) -> bool {
@@ -85,7 +95,7 @@ impl Succession {
         since_ms: i64,
         now_ms: i64,
     ) {
-        let is_handed_over = self.announced.is_some_and(|(of, limit_ms)| of == epoch && now_ms < limit_ms);
+        let is_handed_over = self.named.is_some_and(|(of, limit_ms)| of == epoch && now_ms < limit_ms);
         match self.deposed.values_mut().find(|it| it.epoch == epoch && now_ms < it.limit_ms) {
             Some(deposed) => _ = deposed.rejoined_ms.get_or_insert(now_ms),
             None if is_handed_over => {}
@@ -94,7 +104,23 @@ impl Succession {
         }
 
         for (session, silence_ms) in silences.iter().filter(|_| !mutant::is(Mutant::ElectionRestartsTimeouts)) {
-            if table.backdate(*session, since_ms, since_ms - silence_ms) {
+            // The member that has held the connection knows better.
+            if !self.continued.contains(session) && table.backdate(*session, since_ms, since_ms - silence_ms) {
+                self.continued.insert(*session);
+            }
+        }
+    }
+
+    /// On the leader that has served since `since_ms`: a member has held these sessions through the hand-over.
+    pub(super) fn inherit_held(
+        &mut self,
+        silences: &[(SessionId, i64)],
+        table: &mut SessionTable,
+        since_ms: i64,
+        now_ms: i64,
+    ) {
+        for (session, silence_ms) in silences {
+            if table.backdate(*session, since_ms, now_ms - silence_ms) {
                 self.continued.insert(*session);
             }
         }

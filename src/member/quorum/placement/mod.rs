@@ -134,10 +134,12 @@ impl Placement {
         }
     }
 
-    /// A voter has voted for this member, with the claim of a longer log that marks a hand-over.
-    pub(crate) fn nominated_by(&mut self, voter: ServerId) {
+    /// A voter has voted for this member, with the claim of a longer log that marks a hand-over. Returns whether it is the
+    /// last leader.
+    pub(crate) fn nominated_by(&mut self, voter: ServerId) -> bool {
         let is_leader = voter != self.me && self.epoch.is_some_and(|epoch| epoch.leader == voter);
         self.is_nominated |= is_leader && !mutant::is(Mutant::NamedLeaderMovesOn);
+        is_leader
     }
 
     /// Whether this member has received the leadership in a hand-over.

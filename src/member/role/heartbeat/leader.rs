@@ -91,6 +91,7 @@ impl Leading {
                 Field::Departed => return self.claims.remove(|other| other == by, &clients.engine.sessions),
                 Field::Dispute(_) if via.is_none() => self.dispute_received(link, &mut quorum.arbiter, cx.now),
                 Field::Silences { epoch, sessions } if via.is_none() => clients.inherit_silences(epoch, &sessions, cx),
+                Field::HeldSilences(sessions) if via.is_none() => clients.inherit_held_silences(&sessions, cx),
                 Field::LeaderTimeout(ms) => self.claims.set_needed_leader_timeout(by, ms),
                 Field::WantsRehearsal => quorum.rehearser.request(),
                 Field::Consent(consent) if via.is_none() => quorum.placement.consent_received(link, consent),

@@ -53,7 +53,9 @@ impl Learning {
         let kept = changes.kept.chunks(SESSIONS_MAX / 2).map(|chunk| Field::Kept(chunk.into()));
         let releases = changes.releases.chunks(SESSIONS_MAX).map(|chunk| Field::Releases(chunk.into()));
         let claims = changes.claims.chunks(SESSIONS_MAX).map(|chunk| Field::Claims(chunk.into()));
-        for field in kept.chain(releases).chain(claims) {
+        let silences = std::mem::take(&mut self.held_silences);
+        let silences = silences.chunks(SESSIONS_MAX / 2).map(|chunk| Field::HeldSilences(chunk.into()));
+        for field in kept.chain(releases).chain(claims).chain(silences) {
             cx.send(self.link, Extension(vec![field]).packet());
         }
     }

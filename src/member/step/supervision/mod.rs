@@ -149,14 +149,8 @@ impl<S: SharedTree> Step<'_, S> {
         let Some(view) = self.view().filter(|_| is_serving) else { return };
         let round_trip_ms = view.quorum_round_trip_ms();
         let facts = view.placement_facts(self.clients);
-        let is_in_trial = view.role.learning().is_some_and(|learning| learning.news.trial.is_some());
 
         let now_ms = self.cx.now.ms();
-        if is_in_trial {
-            let limit_ms = now_ms + self.cx.settings.times.sync_ms;
-            self.clients.succession.hand_over_announced(self.cx.status.epoch(), limit_ms);
-        }
-
         let Some(quorum) = self.quorum else { return };
         quorum.placement.note_epoch(round_trip_ms, now_ms - self.cx.status.serving_since_ms);
 
