@@ -594,7 +594,7 @@ super::accepted_table::with_further_keys! {
          100. With syncLimit × tickTime or more, the followers wait as long as in Apache ZooKeeper.";
     failover_preferred_leaders: Vec<String> = Key::prop("failover.preferredLeaders", List, "", Now).otherwise("none"),
         "Ids of the voters that should lead, such as 1,2. Any other leader hands over to the first of them that is \
-         healthy, if that closes no connection. Elections ignore the list.";
+         healthy, after a successful rehearsal. Elections ignore the list.";
     failover_preferred_leader_delay_ms: i32 = Key::prop("failover.preferredLeaderDelayMs", Int, "120000", Now)
         .unit(Milliseconds).bound(AtLeast(1000)),
         "How long a preferred voter must have followed the leader in good health before that leader hands over to it.";

@@ -148,6 +148,9 @@ counters! {
     LatentElection = "mild: leader restarted or moved beside an unusable quorum port",
     MildElection = "mild: leader elected early",
     MildSilentDeath = "mild: client dies without closing its socket",
+    TroubledHandOver = "mild: trouble begins during an automatic hand-over",
+    HandOverCloseTrade = "trade: client disconnected by trouble that began during an automatic hand-over",
+    HandOverOutageTrade = "trade: request or session lost to a latent trouble that began during an automatic hand-over",
     EarlyElectionTrade = "trade: lagging member's client disconnected after an early election",
     NeedlessWaitTrade = "trade: members wait after a standalone run and a second mistake",
 }

@@ -112,8 +112,6 @@ pub(super) struct World {
     /// Clients may ask for a reconfiguration.
     pub may_reconfigure: bool,
     pub corrupts_next_leader: bool,
-    /// When the last dial of a rehearsal has ended.
-    pub rehearsed_at: Option<i64>,
 }
 
 impl World {
@@ -156,7 +154,6 @@ impl World {
             is_calm: false,
             may_reconfigure: plan.reconfigures,
             corrupts_next_leader: false,
-            rehearsed_at: None,
             plan,
         };
         world.report.situations = vec![0; SITUATIONS.len()];

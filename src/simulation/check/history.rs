@@ -21,7 +21,7 @@ use crate::wire::proto::txn::{CreateKind, CreateTxn, Txn, TxnHeader, TxnRecord};
 use crate::wire::proto::{ErrorCode, OpCode, Zxid};
 use bytes::Bytes;
 use hashbrown::{HashMap, HashSet};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// An ephemeral node whose session no server knows, as a Java server's snapshot may have one.
 const ORPHAN: &str = "/orphan";
@@ -77,8 +77,6 @@ pub(crate) struct History {
     /// The server that has entered each epoch as its leader, and the one that has established it.
     leaders: BTreeMap<i64, Leader>,
     established: BTreeMap<i64, Leader>,
-    /// The epochs whose leader has named a successor.
-    pub handed_over: BTreeSet<i64>,
     pub(super) requests: Requests,
     pub(super) sessions: Sessions,
     /// The server list of each epoch's leader is the configuration of that epoch.
@@ -129,7 +127,6 @@ impl History {
             expired: HashSet::new(),
             leaders: BTreeMap::new(),
             established: BTreeMap::new(),
-            handed_over: BTreeSet::new(),
             requests: Requests::default(),
             sessions: plan.sessions,
             grows: plan.grows,

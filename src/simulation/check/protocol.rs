@@ -475,8 +475,6 @@ impl Check<'_> {
     pub(crate) fn vote(&mut self, p: &mut Process, to: ServerId, notification: &Notification) {
         let (state, vote) = (notification.state, notification.vote);
         self.say(p.n, format_args!("votes to {to}: {state:?} {vote:x?}"));
-        self.note_hand_over(p, notification);
-
         let is_candidate = state == PeerState::Looking && vote.leader == p.id() && vote.epoch > 0;
         let holds = !(is_candidate && p.role.has_disputed_tree);
         self.rule(p.n, holds, format_args!("H4: is a candidate with the tree that differed from its leader's"));
@@ -501,16 +499,6 @@ impl Check<'_> {
                 vote.zxid == last || is_nominee,
                 format_args!("D9: votes with {}, and has {last}", vote.zxid),
             );
-        }
-    }
-
-    /// Only a leader's vote for its successor claims a longer log than any member has in that epoch.
-    fn note_hand_over(&mut self, p: &Process, notification: &Notification) {
-        let epoch = self.history.newest_epoch();
-        let last = self.state.files[p.n].last().max(Zxid(epoch << 32));
-
-        if p.n == self.history.newest_leader() && notification.nominates(notification.vote.leader, last) {
-            self.history.handed_over.insert(epoch);
         }
     }
 

@@ -364,6 +364,9 @@ impl World {
             Output::Wake(reactor) => self.wake(p, reactor),
             Output::Status(status) => {
                 let before = std::mem::replace(&mut p.status, status);
+                if before.mode == Mode::Leading && status.mode == Mode::Syncing {
+                    self.note_hand_over(p.epoch());
+                }
                 self.check().status(p, before);
             }
             Output::Restored(zxid) => self.restored(p, zxid),

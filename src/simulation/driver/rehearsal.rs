@@ -68,6 +68,7 @@ impl World {
     pub(super) fn start_rehearsal_task(&mut self, p: &mut Process, task: RehearsalTask) {
         match task {
             RehearsalTask::Write { is_thorough } => {
+                self.note_rehearsal(p.n);
                 let delay_ms = self.disk_delay(p.n);
                 self.later(p.n, delay_ms, 0, Task::RehearseWrite { delay_ms, is_thorough });
             }
@@ -129,7 +130,6 @@ impl World {
             return Ok(());
         }
 
-        self.rehearsed_at = Some(self.now);
         let round_trip_ms = (self.now - began_at) / 2;
         let result = if is_unanswered || !is_listening {
             Err((Step::Connect, "no connection".into()))

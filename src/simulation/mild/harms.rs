@@ -1,6 +1,7 @@
 //! The harms that mild trouble must not cause (CALM-1 to CALM-5). A run goes on after a harm, so that a closed connection
 //! does not hide an expiry that follows from it.
 
+use super::hand_over::HandOvers;
 use super::trade::{Incident, Trade};
 use crate::simulation::coverage::Situation;
 use crate::simulation::world::World;
@@ -26,11 +27,13 @@ pub(crate) struct Harms {
     found: Vec<(Harm, String)>,
     /// The latest trade that the trouble has allowed. It may outlast its episode.
     pub(super) trade: Option<Trade>,
+    pub(super) hand_overs: HandOvers,
 }
 
 impl Harms {
     pub(super) fn begin_episode(&mut self) {
         self.episode.clear();
+        self.hand_overs.begin_episode();
     }
 
     pub(super) fn add_trouble(&mut self, trouble: String) {
@@ -47,11 +50,15 @@ impl Harms {
 }
 
 impl World {
-    /// Records a client's harm, unless it is the price of an early election.
+    /// Records a client's harm, unless it is the price of an early election or of a hand-over.
     pub(crate) fn harm_client(&mut self, incident: Incident, what: Arguments<'_>) {
         if self.harms.trade.as_ref().is_some_and(|trade| trade.excuses(incident)) {
             self.journal.announce(self.now, format_args!("TRADE: {what}"));
             self.reach(Situation::EarlyElectionTrade);
+        } else if self.harms.hand_overs.excuses(incident.harm) {
+            self.journal.announce(self.now, format_args!("TRADE: {what}"));
+            let is_close = incident.harm == Harm::ConnectionClosed;
+            self.reach(if is_close { Situation::HandOverCloseTrade } else { Situation::HandOverOutageTrade });
         } else {
             self.harm(incident.harm, what);
         }

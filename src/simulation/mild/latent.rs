@@ -2,14 +2,19 @@
 //! mild interruption then, so the leader must stay (SICK-4). Some runs end with an election that is needed beside such a
 //! follower (SICK-5).
 
+use super::hand_over::Trouble;
 use super::plan::MildPlan;
 use crate::simulation::coverage::{Fault, Situation};
 use crate::simulation::driver::{Death, Latent, Node, Task};
 use crate::simulation::phases::{Run, Stuck};
 use crate::simulation::world::World;
 
-/// The epoch in which a latent trouble began.
-pub(super) struct LatentSince(i64);
+/// A latent trouble that has begun.
+pub(super) struct LatentSince {
+    epoch: i64,
+    /// It concerns only the followers' own quorum ports, and spares one follower. All members could follow that one.
+    allows_hand_over: bool,
+}
 
 impl World {
     pub(super) fn begin_latent_trouble(&mut self, plan: &MildPlan) -> Option<LatentSince> {
@@ -31,7 +36,11 @@ impl World {
             return None;
         }
 
+        let is_of_own_port = matches!(trouble, Latent::Firewall | Latent::TakenPort);
+        let allows_hand_over = is_of_own_port && followers.len() < self.plan.voters - 1;
+
         self.count(Fault::MildLatent);
+        self.note_trouble(Trouble::Latent);
         for n in followers {
             self.nodes[n].latent = Some(trouble);
             self.journal.announce(self.now, format_args!("TROUBLE latent {trouble:?} of follower {}", n + 1));
@@ -42,14 +51,15 @@ impl World {
         if self.chance(0.5) {
             self.later(leader, 0, 1_000, Task::Rehearse);
         }
-        Some(LatentSince(epoch))
+        Some(LatentSince { epoch, allows_hand_over })
     }
 
-    pub(super) fn end_latent_trouble(&mut self, LatentSince(epoch): LatentSince) {
+    pub(super) fn end_latent_trouble(&mut self, LatentSince { epoch, allows_hand_over }: LatentSince) {
         self.nodes.iter_mut().for_each(|node| node.latent = None);
         self.journal.announce(self.now, format_args!("TROUBLE ends: the latent one"));
 
-        if self.history.handed_over.contains(&epoch) {
+        let hand_overs = &self.harms.hand_overs;
+        if hand_overs.has_met_latent_trouble() || (allows_hand_over && hand_overs.has_begun_since(epoch)) {
             return;
         }
         let has_left = self.nodes.iter().position(|node| node.process.as_ref().is_none_or(|p| p.epoch() != epoch));

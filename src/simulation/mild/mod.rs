@@ -2,8 +2,9 @@
 //! clients and the network see, and by the committed history.
 //!
 //! This file has the course of a run. `plan` draws it, `trouble` is the injector, and `harms` collects the violations.
-//! `latent` adds what only an election would meet, and `trade` has the one exception.
+//! `latent` adds what only an election would meet, and `trade` and `hand_over` have the two exceptions.
 
+mod hand_over;
 mod harms;
 mod latent;
 mod plan;
@@ -19,6 +20,9 @@ use super::coverage::Situation;
 use super::phases::{RECOVERY_MS, Run, Stuck};
 use super::world::World;
 use plan::MORTAL;
+
+/// The round trips from the start of a hand-over until all members serve.
+const HAND_OVER_ROUND_TRIPS: i64 = 6;
 
 impl Run {
     pub(super) fn complete_mild(&mut self, plan: &MildPlan) {
@@ -73,7 +77,7 @@ impl Run {
         let quiet_ms = self.world.range(200, timeout_ms * 2 / 3);
         let dies_at = self.world.now + self.world.range(quiet_ms, timeout_ms);
         self.world.application(MORTAL).dies_at = Some(dies_at);
-        self.run_for(quiet_ms);
+        self.await_first_episode(plan, quiet_ms);
 
         let is_over = |world: &World| !world.has_lock(MORTAL) || world.harms.has(Harm::LockKept);
         while !is_over(&self.world) && !self.world.has_failed() {
@@ -82,6 +86,16 @@ impl Run {
 
         if self.world.history.newest_epoch() > first_epoch {
             self.world.reach(Situation::MildElection);
+        }
+    }
+
+    /// A hand-over is short, so half of the runs that have one begin their trouble during it.
+    fn await_first_episode(&mut self, plan: &MildPlan, quiet_ms: i64) {
+        let aims = self.world.plan.preferred_leaders.is_some() && self.world.chance(0.5);
+
+        if self.reaches(quiet_ms, &|world| aims && world.is_handing_over()) {
+            let offset_ms = self.world.range(0, 20 + HAND_OVER_ROUND_TRIPS * plan.round_trip_ms);
+            self.run_for(offset_ms);
         }
     }
 }

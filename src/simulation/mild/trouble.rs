@@ -1,6 +1,7 @@
 //! The injector of the mild mode. Trouble comes in episodes of at most two parts, which share one budget of delay. The
 //! quiet time after an episode is longer than that budget, so no request meets two episodes.
 
+use super::hand_over::Trouble;
 use super::plan::{MildPlan, WRITER};
 use super::trade::{Silence, Trade};
 use crate::simulation::clients::Burst;
@@ -11,10 +12,6 @@ use crate::simulation::world::World;
 
 /// The bandwidth that each narrow link has for heartbeats and the ordinary workload, beside that for the burst.
 const BACKGROUND_BYTES_PER_SECOND: i64 = 2_000;
-/// A hand-over has ended within this time, and so many round trips, after the last dial of its rehearsal. That includes the
-/// three heartbeats in which the members repeat their consent.
-const HAND_OVER_MS: i64 = 1_100;
-const HAND_OVER_ROUND_TRIPS: i64 = 9;
 
 /// Something stops, and its length is its delay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,8 +79,6 @@ impl Share<'_> {
 impl Run {
     /// Runs one episode and the quiet time after it.
     pub(super) fn run_episode(&mut self, plan: &MildPlan) {
-        self.await_hand_over(plan);
-
         let world = &mut self.world;
         let timeout_ms = i64::from(world.plan.session_timeout_ms);
         let total = if world.chance(0.5) { world.range(85, 100) } else { world.range(20, 85) };
@@ -124,16 +119,6 @@ impl Run {
         }
     }
 
-    /// No design can foresee trouble that begins after the proof of an automatic hand-over, so an episode waits for its end.
-    fn await_hand_over(&mut self, plan: &MildPlan) {
-        let may_hand_over = self.world.plan.preferred_leaders.is_some() || self.world.history.newest_epoch() > 1;
-        let length_ms = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * plan.round_trip_ms;
-
-        if let Some(at) = self.world.rehearsed_at.filter(|at| may_hand_over && at + length_ms > self.world.now) {
-            self.run_for(at + length_ms - self.world.now);
-        }
-    }
-
     /// Returns when the interruption is over.
     fn interrupt(&mut self, kind: Interruption, share: Share<'_>) {
         let world = &mut self.world;
@@ -163,6 +148,7 @@ fn stop(world: &mut World, kind: Interruption, target: Option<usize>, length_ms:
         note_silent_leader(world, length_ms);
     }
 
+    world.note_trouble(Trouble::Delay);
     let until = world.now + length_ms;
     for n in members(world, target) {
         match kind {
@@ -205,6 +191,7 @@ fn slow_down(world: &mut World, kind: Slowdown, share: Share<'_>) -> i64 {
     let leader = world.history.newest_leader();
     let timeout_ms = i64::from(world.plan.session_timeout_ms);
     let length_ms = world.range(timeout_ms / 4, timeout_ms * 3 / 2);
+    world.note_trouble(Trouble::Delay);
 
     let (n, bottleneck) = match kind {
         Slowdown::Lag => {

@@ -1,5 +1,5 @@
 //! Decides when a serving leader hands over by itself (PLACE-1). Must not depend on `Member`, and takes no part in an
-//! election. [`crate::member::step::supervision`] supplies the facts, and [`trial`] proves that no client is harmed.
+//! election. [`crate::member::step::supervision`] supplies the facts, and [`trial`] tests whether a client would be harmed.
 //!
 //! There are two reasons:
 //!

@@ -1,4 +1,4 @@
-//! Proves that a hand-over would close no connection (PLACE-2). Must not decide whether one is wanted: [`super`] does.
+//! Tests whether a hand-over would close a connection now (PLACE-2). Must not decide whether one is wanted: [`super`] does.
 //!
 //! 1. The leader announces the trial with its answers to heartbeats. Each learner replies with its [`Consent`], which
 //!    says how long its clients can wait. Apache ZooKeeper and releases up to 1.4.0 do not reply.
