@@ -106,7 +106,7 @@ def test_a_download_during_writes_is_one_state(reader: str) -> None:
         stop(ensemble)
 
         ensemble.files(1).rename(Path(ensemble.folder, "old"))
-        assert tool("restore", file, ensemble.config(1)).returncode == 0
+        assert tool("restore", file, ensemble.files(1).parent).returncode == 0
         assert [snapshot.read_bytes() for snapshot in ensemble.files(1).glob("snapshot.*")] == [file.read_bytes()]
 
         ensemble.kinds[1] = reader

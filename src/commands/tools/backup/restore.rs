@@ -16,7 +16,9 @@ use crate::commands::tools::installation::{default_source, is_quick_start, load_
 use crate::commands::tools::output::{Failure, Output, print_diagnostic};
 use crate::commands::tools::time::{self, Moment, rfc3339};
 use crate::commands::tools::timeline::{Timeline, base_for, last_zxid};
-use crate::commands::tools::{OWNERS, configured_dirs, new_dirs, parse_zxid, refuse_without_log, resolve_dirs};
+use crate::commands::tools::{
+    OWNERS, configured_dirs, new_dirs, parse_zxid, refuse_without_log, resolve_dirs, settings,
+};
 use crate::config::{Config, SystemProperties};
 use crate::disk::fs::FileStream;
 use crate::disk::owner;
@@ -38,7 +40,8 @@ pub(crate) struct RestoreArgs {
     /// A backup, a data directory, a zoo.cfg that names one, or a single snapshot from the admin server.
     backup: PathBuf,
     /// The data directory to create (dataDir), or a zoo.cfg that names dataDir and dataLogDir. They must not contain
-    /// data, except with --replace.
+    /// data, except with --replace. A directory gets an exact copy. With the zoo.cfg of a standalone server, the sessions
+    /// end. That of a member needs --replace or --new-ensemble.
     /// Default: the installed zoo.cfg, or ./data.
     #[arg(default_value_os_t = default_source(), hide_default_value = true, value_parser = parse_path)]
     dir: PathBuf,
@@ -80,6 +83,12 @@ pub(crate) fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failur
     let to = Dirs::new(&data_dir, args.log_dir.as_deref().or(log_dir.as_deref()));
     let replaced = args.replace.then(|| config_to_replace(&args.dir)).transpose()?;
     let config = Some(args.dir.as_path()).filter(|dir| names_config(dir));
+    if let Some(file) = config
+        && !args.replace
+        && !args.new_ensemble
+    {
+        refuse_member(file)?;
+    }
     if config.is_some() && !to.snapshots.exists() {
         new_dirs::provide(&data_dir, &folder_of(&to.logs), config, config)?;
         owner::act_for_owners(&to);
@@ -167,6 +176,26 @@ pub(crate) fn restore(args: &RestoreArgs, out: &mut Output) -> Result<u8, Failur
         );
     }
     Ok(u8::from(restored.has_diverged && !args.replace))
+}
+
+/// One member cannot end sessions by itself, and with an exact copy it would let their clients resume them.
+fn refuse_member(file: &Path) -> Result<(), Failure> {
+    let lists_servers = |key: &str| key.starts_with("server.") || key == "dynamicConfigFile";
+    let is_member = match load_config(file, &SystemProperties::default()) {
+        Ok(config) => config.is_quorum(),
+        // A member's configuration cannot be loaded before its myid exists.
+        Err(_) => settings(file)?.entries.iter().any(|entry| lists_servers(&entry.key)),
+    };
+    if !is_member {
+        return Ok(());
+    }
+
+    Err(Failure::new(format!(
+        "{}: this is the configuration of a member of an ensemble. To replace the data of all members, stop them and add \
+         --replace on one, or --new-ensemble on each. To repair only this member, run `oxkeeper recover --rejoin --yes` \
+         with its zoo.cfg. Nothing was changed",
+        file.display()
+    )))
 }
 
 /// The configuration of the server whose data `--replace` replaces. A member must be able to pass the data on.
@@ -308,6 +337,7 @@ fn single_snapshot(args: &RestoreArgs) -> Result<Option<Source>, Failure> {
 
 fn stage(args: &RestoreArgs, source: &Source, to: &Dirs, old: Option<&Replaced<'_>>) -> Result<Restored, Failure> {
     let copied = copy(args, source, to)?;
+    let is_for_server = args.new_ensemble || names_config(&args.dir) || is_quick_start(&args.dir);
     let restored = Restored {
         zxid: copied.zxid,
         time_ms: copied.time_ms,
@@ -316,8 +346,8 @@ fn stage(args: &RestoreArgs, source: &Source, to: &Dirs, old: Option<&Replaced<'
         // Without a log, only a torn snapshot can differ.
         differences: copied.differences().filter(|_| copied.time_ms.is_some()),
         has_diverged: copied.replay.diverged_at().is_some(),
-        // These two lead to higher zxids, so nothing else would keep out a client whose lock the restore has removed.
-        ends_sessions: args.replace || args.new_ensemble && copied.replay.diverged_at().is_none(),
+        // Once the zxids have passed a client's, nothing else keeps it out, although the restore has removed its lock.
+        ends_sessions: args.replace || is_for_server && copied.replay.diverged_at().is_none(),
         last: old.map_or(copied.zxid, |old| old.next_zxid(copied.zxid)),
     };
     if restored.has_diverged && old.is_some_and(|old| !old.config.accept_damage) {

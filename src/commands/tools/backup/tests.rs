@@ -379,9 +379,48 @@ fn a_restore_to_a_zoo_cfg_needs_both_directories_empty() {
     std::fs::remove_file(path("logs/version-2/log.2d")).unwrap();
     let (code, printed, error_text) = text(&["restore", &backup, &config]);
     assert!(code == 0 && printed.contains("new: 0x8e"), "{printed}{error_text}");
+}
+
+#[test]
+fn a_restored_copy_has_its_logs_in_the_log_directory() {
+    let root = golden("kinds");
+    assert_eq!(back_up(root.path(), &["--zxid", "0x8e"]).0, 0);
+    let path = |to: &str| root.path().join(to);
+    assert_eq!(text(&["restore", &name(&path("backup")), &name(&path("new")), "--log-dir", &name(&path("logs"))]).0, 0);
     let logs = contents(&path("logs"));
     assert!(!logs.is_empty() && logs.iter().all(|(path, _)| name(path).contains("version-2/log.")));
     assert!(contents(&path("new")).iter().all(|(path, _)| name(path).contains("version-2/snapshot.")));
+}
+
+#[test]
+fn r7_a_plain_restore_copies_into_a_directory_ends_standalone_sessions_and_refuses_a_member() {
+    let root = golden("kinds");
+    assert_eq!(back_up(root.path(), &["--zxid", "0x8e"]).0, 0);
+    let path = |to: &str| name(&root.path().join(to));
+    let restore_with = |dir: &str, servers: &str| {
+        let config = path(&format!("{dir}.cfg"));
+        let lines = format!("dataDir={}\nclientPort=2181\ninitLimit=5\nsyncLimit=5\n{servers}", path(dir));
+        std::fs::write(&config, lines).unwrap();
+        text(&["restore", &path("backup"), &config])
+    };
+    let sessions = |dir: &str| {
+        let report = text(&["doctor", "--json", &path(dir), "--log-dir", &path(dir)]).1;
+        serde_json::from_str::<Value>(&report).unwrap()["state"]["sessions"].as_u64().unwrap()
+    };
+
+    assert!(restore(root.path(), "copy", &[]).is_ok() && sessions("copy") > 0);
+
+    let (code, _, said) = restore_with("standalone", "");
+    assert!(code == 0 && sessions("standalone") == 0, "{said}");
+
+    for has_id in [false, true] {
+        if has_id {
+            std::fs::create_dir(path("member")).unwrap();
+            std::fs::write(path("member/myid"), "1").unwrap();
+        }
+        let (code, _, said) = restore_with("member", "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4");
+        assert!(code == 1 && said.contains("--replace") && !root.path().join("member/version-2").exists(), "{said}");
+    }
 }
 
 /// A restore may be interrupted at any time, and the next server would serve the files that are in place.
