@@ -395,9 +395,7 @@ impl<S: SharedTree> Step<'_, S> {
     fn replace_data(&mut self, history: History, mut tree: Box<Tree>) {
         self.cx.shared.write(|current| {
             let next = history.last().max(current.zxid()).next();
-            if tree.zxid() < next {
-                tree.end_sessions_changed_in(current);
-            }
+            tree.end_sessions_changed_in(current);
 
             tree.replace_at(tree.zxid().max(next));
             std::mem::swap(current, &mut tree);

@@ -367,9 +367,7 @@ impl History {
         if zxid <= self.last() {
             self.fail(format!("MONOTONE: a backup is restored as {zxid}, after {}", self.last()));
         }
-        if tree.zxid() < zxid {
-            tree.end_sessions_changed_in(&self.tree);
-        }
+        tree.end_sessions_changed_in(&self.tree);
         tree.replace_at(zxid);
         self.expired.retain(|session| !tree.sessions().contains_key(session));
         self.tree = tree;

@@ -212,7 +212,7 @@ impl Tree {
     }
 
     /// This tree is about to replace `newer` under a higher zxid, so clients cannot notice what it lacks. Ends each
-    /// session that has ended since, or that has taken or released a lock.
+    /// session that `newer` lacks, or that has taken or released a lock.
     pub(crate) fn end_sessions_changed_in(&mut self, newer: &Tree) {
         let owned = |tree: &Tree, session| {
             BTreeSet::from_iter(tree.ephemerals(session).map(|id| (tree.node(id).stat.czxid, tree.path(id))))
