@@ -36,6 +36,7 @@ use crate::disk::{EpochFile, Epochs};
 use crate::lineage::Lineage;
 use crate::mutant::{self, Mutant};
 use crate::wire::proto::Zxid;
+use crate::wire::proto::session::SessionId;
 use stance::{Stance, Winner};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -349,6 +350,17 @@ impl Arbiter {
             && !self.commitment.must_be_lowered()
     }
 
+    /// While the tree has this session, a new leader must end all sessions (R7).
+    pub(crate) fn last_old_session(&self) -> Option<SessionId> {
+        self.state.last_old_session
+    }
+
+    /// A leader decides this, and its learners copy it, so that any of them can finish the work. It is saved with the
+    /// current epoch.
+    pub(crate) fn set_last_old_session(&mut self, session: Option<SessionId>) {
+        self.state.last_old_session = session;
+    }
+
     /// Zab writes `currentEpoch` only once this member has all of its leader's history.
     pub(crate) fn enter_epoch(&mut self, facts: &Facts<'_>, epoch: i64, leads: bool) {
         if leads {
@@ -395,6 +407,7 @@ impl Arbiter {
 
         let leaders_list = std::mem::take(&mut self.sync).leaders_list;
         self.state.server_lists.clear();
+        self.state.replaced_lists.clear();
         own_list.or(leaders_list.as_ref()).into_iter().for_each(|list| self.add_list(list));
         self.state.phase = Phase::Settled;
         self.state.is_salvaged = false;

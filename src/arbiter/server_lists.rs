@@ -25,6 +25,11 @@ pub(super) fn earlier(state: &MemberState, active: &Ensemble, me: ServerId) -> i
     recorded(state).filter(move |list| binds(list, active, me)).map(|list| (Voters::of(&list), list.to_string()))
 }
 
+/// The voters of the lists that `resetMembership` has replaced since this member last served.
+pub(super) fn replaced(state: &MemberState) -> impl Iterator<Item = Voters> {
+    state.replaced_lists.iter().filter_map(|text| parse(text.as_bytes()).ok()).map(|list| Voters::of(&list))
+}
+
 /// The voters that this member has never seen, or that are new in the server list.
 pub(super) fn newcomers(state: &MemberState, lists: &[Ensemble], active: &Ensemble) -> BTreeSet<ServerId> {
     let is_new = |id: &ServerId| !lists.is_empty() && lists.iter().all(|list| !list.members.contains_key(id));

@@ -4,6 +4,7 @@
 //! A voter abstains in the way that Apache ZooKeeper provides for a server without a database: it reports the zxid -1.
 //! No stock leader then counts it, and every leader sends it a snapshot.
 
+use super::peers::Peer;
 use super::stance::Stance;
 use super::{Arbiter, Facts, Finding, server_lists};
 use crate::config::Ensemble;
@@ -111,6 +112,13 @@ impl Arbiter {
         let shares_lists = !is_from_reconfig(active) && !mutant::is(Mutant::EarlierVotersIgnored);
         let earlier = server_lists::earlier(&self.state, active, self.settings.me);
 
+        let rank = self.rank(last);
+        let is_outvoted = |peer: &&Peer| {
+            let theirs = &peer.summary;
+            let takes_part = peer.is_present && !peer.is_outsider && !peer.gives_way();
+            takes_part && theirs.standing == Standing::Intact && theirs.rank <= rank
+        };
+
         Safeguards {
             earlier: earlier.filter(|_| shares_lists && !is_chosen).collect(),
             newcomers: match self.standing() {
@@ -120,10 +128,13 @@ impl Arbiter {
             },
             shares_lists,
             has_oracle: self.settings.has_oracle,
-            rank: Some(self.rank(last)),
+            rank: Some(rank),
             empty: BTreeSet::from_iter(
                 (self.epoch <= 0 || self.standing() == Standing::Incomplete).then_some(self.settings.me),
             ),
+            is_chosen,
+            replaced: server_lists::replaced(&self.state).collect(),
+            outvoted: self.peers.values().filter(is_outvoted).map(|peer| peer.id).collect(),
         }
     }
 

@@ -79,6 +79,9 @@ pub(crate) enum Field {
     Summary(Box<Summary>),
     /// Accompanies a leader's summary: a follower may have committed a later write than the summary's last one.
     UndecidedWrite,
+    /// In NEWLEADER: a command has discarded history, and the leader has yet to close this session and all lower ones.
+    /// Releases up to 2.0.0 ignore it.
+    LastOldSession(SessionId),
     /// The last committed transaction that each voter has acknowledged.
     Progress(Vec<(ServerId, Zxid)>),
     /// A quorum has compared its trees with the leader's after this transaction.
@@ -279,6 +282,7 @@ impl Field {
                 let refusal = it.refusal.map_or(0, |refusal| refusal as i64);
                 (62, vec![it.trial, refusal, it.bearable_ms, it.keeps_clients_as_leader.into()])
             }
+            Field::LastOldSession(session) => (90, vec![*session]),
             Field::TreeConfirmed(zxid) => (22, vec![zxid.0]),
             Field::Snapshot(it) => (23, vec![it.last_write.0, it.znodes.cast_signed()]),
             Field::Kept(pairs) => (24, pairs.iter().flat_map(|(session, ms)| [*session, *ms]).collect()),
@@ -349,6 +353,7 @@ impl Field {
             }
             (24, pairs) => Field::Kept(in_pairs(pairs).map(|(id, ms)| (id, ms.clamp(0, MS_MAX))).collect()),
             (40, _) => Field::Rehearsal(RehearsalReport::from_numbers(numbers).ok_or(DecodeError::Value(40))?.into()),
+            (90, &[session, ..]) => Field::LastOldSession(session),
             (80, _) => Field::WantsRehearsal,
             (33, _) => Field::LogsTimeouts,
             (30, _) => Field::KeeperWrites,
@@ -541,6 +546,7 @@ mod tests {
             Field::UndecidedWrite,
             Field::QuorumRoundTrip(7),
             Field::Trial(8),
+            Field::LastOldSession(-9),
             Field::Consent(Consent {
                 trial: 8,
                 refusal: Some(Refusal::ObserverDelay),

@@ -98,6 +98,7 @@ impl Member {
     /// A member that waits for [`Input::Start`]. Session ids derive from `seed`, so it must be secret, and new at each start.
     pub(crate) fn new(settings: Settings, recovered: Recovered<'_>, seed: u64, now: Now) -> Member {
         let Recovered { tree, rules, membership, is_partial, loss, markers } = recovered;
+        let last_old_session = markers.state.as_ref().and_then(|state| state.last_old_session);
         let quorum = membership.map(|membership| {
             step::reconfig::put_configuration(&membership, tree, now.wall_ms);
             let markers = if settings.self_healing { markers } else { Markers::default() };
@@ -110,7 +111,9 @@ impl Member {
             history.ahead_max = settings.ahead_max;
             Role::Flushing(Flushing::new(history, Next::Election { not_before_ms: 0 }, now))
         } else {
-            Role::Leading(Leading::standalone(tree, &settings, now))
+            let mut leading = Leading::standalone(tree, &settings, now);
+            leading.last_old_session = last_old_session;
+            Role::Leading(leading)
         };
 
         Member {

@@ -346,18 +346,15 @@ def restore_backup(reader: Reader) -> None:
 
 
 def restore_on_new_hosts(reader: Reader) -> None:
-    """Needs a running ensemble with /app/config. Its leader changes after the backup, so that the fencing tokens decrease."""
+    """Needs a running ensemble with /app/config. Its leader changes after the backup, and the fencing tokens must still grow."""
 
     def next_token() -> int:
         path = cli(reader, "create -s /token-").split()[-1]
         return int(cli(reader, f"stat {path}").split("cZxid = ")[1].split()[0], 16)
 
-    def raise_epoch_twice() -> None:
-        for _ in range(2):
-            reader.follow(BACKUP, "Fencing tokens after a restore")
-
     reader.follow(TAKE_BACKUP)
-    raise_epoch_twice()
+    for _ in range(2):
+        reader.follow(BACKUP, "Fencing tokens after a restore")
     highest = next_token()
 
     for host in MEMBERS:
@@ -374,9 +371,7 @@ def restore_on_new_hosts(reader: Reader) -> None:
         reader.follow(HOSTS_LOST, steps=[4, 5])
     expect_app(reader, MEMBERS)
 
-    expect(next_token() < highest, True, "the fencing token has decreased")
-    raise_epoch_twice()
-    expect(next_token() > highest, True, "the fencing token is the highest again")
+    expect(next_token() > highest, True, "the fencing token has grown")
 
 
 def lost_hosts(reader: Reader) -> None:

@@ -99,13 +99,26 @@ pub(crate) fn reconfigured(
     dirs: &Dirs,
     config_node: Option<&[u8]>,
 ) -> Result<Option<Ensemble>, Refusal> {
-    let saved = read_text(disk, &Saved::path(dirs))?;
-    let saved = saved.map(|text| Saved::parse(&text).ok_or_else(|| Refusal::Damaged(Saved::path(dirs)))).transpose()?;
+    if let Some(path) = damaged_membership(disk, dirs) {
+        return Err(Refusal::Damaged(path));
+    }
+    Ok(reconfigured_lists(disk, dirs, config_node)?.into_iter().max_by_key(|held| held.version))
+}
+
+/// The active and the proposed memberships in the data, except in a damaged file. Empty before the first reconfiguration.
+pub(crate) fn reconfigured_lists(
+    disk: &impl Disk,
+    dirs: &Dirs,
+    config_node: Option<&[u8]>,
+) -> Result<Vec<Ensemble>, StoreError> {
+    let saved = read_text(disk, &Saved::path(dirs))?.and_then(|text| Saved::parse(&text));
+    let saved = saved.filter(|saved| is_from_reconfig(&saved.last_seen));
     let overridden = read_text(disk, &dirs.snapshots.join(OVERRIDDEN_FILE))?;
     let overridden = overridden.and_then(|text| i64::from_str_radix(text.trim(), 16).ok()).unwrap_or(0);
-    let logged = config_node.and_then(|text| parse(text).ok()).filter(|logged| logged.version > overridden);
-    let held = saved.map(|saved| saved.last_seen).into_iter().chain(logged);
-    Ok(held.filter(is_from_reconfig).max_by_key(|held| held.version))
+    let logged = config_node.and_then(|text| parse(text).ok());
+    let logged = logged.filter(|logged| is_from_reconfig(logged) && logged.version > overridden);
+
+    Ok(saved.into_iter().flat_map(|saved| [saved.active, saved.last_seen]).chain(logged).collect())
 }
 
 /// The path of the saved membership, if [`effective_config`] would refuse it.

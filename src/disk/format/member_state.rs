@@ -48,6 +48,12 @@ pub(crate) struct MemberState {
     pub snapshot_service: Option<Service>,
     /// The server lists with which a leader may still be serving. A new leader needs a quorum of each.
     pub server_lists: Vec<String>,
+    /// The server lists that `resetMembership` has replaced, until the member serves. Releases up to 2.0.0 ignore this
+    /// field and the next, and drop them when they write the record.
+    pub replaced_lists: Vec<String>,
+    /// The highest session id when a command discarded history. Sessions are then closed in the order of their ids, and
+    /// before any new one opens. So the work is unfinished exactly as long as the tree has this session.
+    pub last_old_session: Option<i64>,
     /// The voters with which this member has had no contact since they were first listed.
     pub never_seen: Vec<i64>,
 }
@@ -92,6 +98,8 @@ impl MemberState {
             disputed: None,
             snapshot_service: None,
             server_lists: Vec::new(),
+            replaced_lists: Vec::new(),
+            last_old_session: None,
             never_seen: Vec::new(),
         }
     }

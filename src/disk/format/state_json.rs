@@ -87,6 +87,10 @@ struct Member {
     disputed: Option<(i64, i64)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     snapshot_service: Option<Service>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    replaced_lists: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_old_session: Option<i64>,
 }
 
 impl From<Version1> for MemberState {
@@ -120,6 +124,8 @@ fn split(state: MemberState) -> (Version1, Member) {
         standalone_runs: state.standalone_runs,
         disputed: state.disputed,
         snapshot_service: state.snapshot_service,
+        replaced_lists: state.replaced_lists,
+        last_old_session: state.last_old_session,
     };
     (Version1 { accepted, server_lists, never_seen, had_data, standalone_after, is_joining }, member)
 }
@@ -137,6 +143,8 @@ fn join(base: Version1, member: Member) -> MemberState {
         standalone_runs: member.standalone_runs,
         disputed: member.disputed,
         snapshot_service: member.snapshot_service,
+        replaced_lists: member.replaced_lists,
+        last_old_session: member.last_old_session,
         ..base.into()
     }
 }

@@ -6,6 +6,7 @@ mod capacity;
 pub(super) mod hold;
 mod keeper;
 pub(super) mod lease;
+mod old_sessions;
 pub(super) mod pending;
 pub(super) mod receipts;
 pub(super) mod requests;

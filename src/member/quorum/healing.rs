@@ -18,6 +18,7 @@ use crate::member::{Job, Member, Output, Settings, SharedTree};
 use crate::mutant::{self, Mutant};
 use crate::state::tree::Tree;
 use crate::wire::jute::Reader;
+use crate::wire::proto::session::SessionId;
 use crate::wire::proto::txn::TxnRecord;
 use crate::wire::proto::{OpCode, Zxid};
 use bytes::Bytes;
@@ -65,6 +66,13 @@ fn reads_summaries(settings: &Settings) -> bool {
 
 fn summary_in(packet: &Packet, settings: &Settings) -> Option<Summary> {
     extension::attached(packet).find_map(|it| it.summary().cloned()).filter(|_| reads_summaries(settings))
+}
+
+fn last_old_session_in(packet: &Packet) -> Option<SessionId> {
+    extension::attached(packet).flat_map(|it| it.0).find_map(|field| match field {
+        Field::LastOldSession(session) => Some(session),
+        _ => None,
+    })
 }
 
 /// The last write that a leader has committed, if its tree lacks it because its own log is far behind.
@@ -233,7 +241,8 @@ impl Quorum {
         replica: &Replica,
         cx: &mut Context<impl SharedTree>,
     ) -> Bytes {
-        let is_wanted = match Reader::unlimited(&packet).int() {
+        let packet_kind = Reader::unlimited(&packet).int();
+        let is_wanted = match packet_kind {
             Ok(kind::FOLLOWERINFO) => cx.settings.has_extension,
             Ok(kind::ACKEPOCH) => role.learning().is_some_and(|learning| learning.has_extension),
             Ok(kind::LEADERINFO | kind::NEWLEADER) => role.has_extended_learner(link),
@@ -249,6 +258,12 @@ impl Quorum {
         };
         let mut fields = vec![self.own_summary(recipient, role, replica, cx)];
         fields.extend(cx.shared.read(|tree| has_undecided_write(role, tree)).then_some(Field::UndecidedWrite));
+        if packet_kind == Ok(kind::NEWLEADER)
+            && let Some(session) = self.arbiter.last_old_session()
+            && cx.shared.read(|tree| tree.sessions().contains_key(&session))
+        {
+            fields.push(Field::LastOldSession(session));
+        }
         extension::attach(packet, &Extension(fields))
     }
 
@@ -402,6 +417,8 @@ impl Learning {
                 if let Some(leader) = summary_in(packet, cx.settings) {
                     quorum.arbiter.sync_ends(&leader);
                 }
+                // Under a leader that ends no sessions, their clients resume them. No later election may end them then.
+                quorum.arbiter.set_last_old_session(last_old_session_in(packet));
             }
             _ => {}
         }

@@ -35,6 +35,7 @@ use crate::disk::Epochs;
 use crate::reactor::CloseReason;
 use crate::state::tree::Tree;
 use crate::wire::proto::Zxid;
+use crate::wire::proto::session::SessionId;
 use admission::{Admission, Window};
 use claims::{Claims, Rounds};
 use containers::ContainerManager;
@@ -126,6 +127,8 @@ pub(super) struct Leading {
     pace: Pace,
     /// The `currentEpoch` that this leader writes once it has sent NEWLEADER, and before it serves.
     pub unsaved_epoch: Option<i64>,
+    /// If the tree has this session when the leader begins to serve, it ends all sessions.
+    pub last_old_session: Option<SessionId>,
     is_standalone: bool,
 }
 
@@ -146,6 +149,7 @@ impl Leading {
             admission: Admission::new(Window::new(settings.health, settings.link_bytes_max)),
             pace: Pace::default(),
             unsaved_epoch: None,
+            last_old_session: None,
             is_standalone: false,
         })
     }

@@ -19,6 +19,7 @@ use crate::member::{Done, Job, Now, Output, SharedTree};
 use crate::mutant::{self, Mutant};
 use crate::reactor::CloseReason;
 use crate::state::engine::Engine;
+use crate::state::tree::Tree;
 use crate::wire::jute::Reader;
 use crate::wire::proto::Zxid;
 use bytes::Bytes;
@@ -175,6 +176,12 @@ impl<S: SharedTree> Step<'_, S> {
         // A learner whose tree differs must not count towards the quorum with which the leader begins to serve.
         if matches!(file, EpochFile::Current) && self.compare_with_leader() {
             return;
+        }
+
+        if let (EpochFile::Current, Role::Leading(leading), Some(quorum)) = (file, &self.role, &mut self.quorum)
+            && leading.leader.discards_history()
+        {
+            quorum.arbiter.set_last_old_session(self.cx.shared.read(Tree::last_session));
         }
 
         // The leader needs its own `currentEpoch` only when it counts itself, so the learners write theirs at the same time.

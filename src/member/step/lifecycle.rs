@@ -27,6 +27,7 @@ impl<S: SharedTree> Step<'_, S> {
         // Clients could not connect while the data was loaded.
         self.clients.engine.sessions.touch_all(self.cx.now.ms());
         self.timers.schedule_tick(self.cx.settings, self.cx.now);
+        self.propose_end_of_old_sessions();
 
         if self.quorum.is_some() {
             self.cx.metrics.unavailable(self.cx.now);
@@ -136,6 +137,7 @@ impl<S: SharedTree> Step<'_, S> {
         tracing::info!(epoch, role = ?mode, "serving clients");
 
         assert!(!self.replica.is_partial, "ATOMIC: clients resume on an incomplete snapshot");
+        self.propose_end_of_old_sessions();
         self.clients.pass_on_silences(self.role, &mut self.cx);
         let resubmitted = self.clients.end_hold(epoch, self.role, &mut self.cx);
         self.requests(self.clients.generation(), self.cx.now.us, resubmitted);
@@ -160,6 +162,7 @@ impl<S: SharedTree> Step<'_, S> {
             assert!(clients.pending.is_empty(), "epoch {epoch} begins with unapplied transactions");
             cx.shared.write(|tree| tree.set_zxid(Zxid(epoch << 32)));
             leading.phase = Phase::Serving(cx.shared.read(|tree| Cleanup::new(tree, cx.settings, cx.now)));
+            leading.last_old_session = quorum.arbiter.last_old_session();
             leading.begin_moves(epoch, clients, quorum, cx);
             clients.reset_sessions(cx);
             quorum.allow_reconfiguration(epoch, &mut clients.engine, cx.settings);

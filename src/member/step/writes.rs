@@ -122,6 +122,17 @@ impl<S: SharedTree> Step<'_, S> {
         }
     }
 
+    /// Runs in the step in which a server begins to serve, before it takes any request.
+    pub(super) fn propose_end_of_old_sessions(&mut self) {
+        let Role::Leading(leading) = self.role else { return };
+        let sessions = leading.take_old_sessions(&self.cx);
+
+        for some in sessions.chunks(self.cx.settings.expiry_batch_max) {
+            let batch = self.clients.prepare_closes(some, &self.cx);
+            self.propose(batch);
+        }
+    }
+
     /// Runs after every input, because clients wait for these transactions.
     pub(super) fn propose_longer_timeouts(&mut self) {
         if let Role::Leading(leading) = self.role

@@ -252,6 +252,7 @@ impl Site {
         }
 
         let epoch = all().map(|n| self.hosts[n].directory.epochs.accepted).fold(0, i64::max) + 1;
+        let epoch = epoch.max(safeguards.epoch_min(|voter| all().any(|n| id(n) == voter)));
         self.ask(leader, |arbiter, facts| arbiter.accept_epoch(facts, epoch));
         let answer = |n: &usize| Some((*n, self.offer(leader, *n, vote, electors.len() == 2)?));
         let (followers, answers): (Vec<_>, Vec<_>) = electors.iter().filter_map(answer).unzip();

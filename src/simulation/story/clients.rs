@@ -51,6 +51,16 @@ impl Story {
         self.wait_until(&format!("client {} has resumed its session", client.0), |story| story.is_connected(client));
     }
 
+    /// Tries to resume the session on this member. Returns false if the client is told that it has expired.
+    #[track_caller]
+    pub(super) fn can_resume(&mut self, client: Client, server: Server) -> bool {
+        self.world.resume_scripted(client.0, server.0);
+        self.wait_until(&format!("client {} has an answer", client.0), |story| {
+            story.is_connected(client) || story.world.clients[client.0].session == 0
+        });
+        self.is_connected(client)
+    }
+
     pub(super) fn is_connected(&self, client: Client) -> bool {
         self.world.counts_as_connected(client.0)
     }

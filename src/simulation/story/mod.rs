@@ -13,6 +13,7 @@ mod placement;
 mod plan;
 mod power_cuts;
 mod reconfig;
+mod recoveries;
 mod rehearsals;
 mod round_trips;
 mod tests;

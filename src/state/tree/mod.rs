@@ -379,6 +379,11 @@ impl Tree {
         &self.sessions
     }
 
+    /// The highest session id. Visits every session.
+    pub(crate) fn last_session(&self) -> Option<SessionId> {
+        self.sessions.keys().copied().max()
+    }
+
     /// Ephemerals of one session.
     pub(crate) fn ephemerals(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
         self.ephemerals.get(&session).into_iter().flatten().copied()

@@ -114,6 +114,8 @@ impl Leader {
         if !self.is_discovery_quorum(&self.reported) {
             return;
         }
+        // Without a quorum, a raised epoch would displace the members that may still serve.
+        self.epoch = self.epoch.max(self.safeguards.epoch_min(|id| self.reported.contains_key(&id)));
         if let [first, _] = self.active.voters.ids().collect::<Vec<_>>()[..] {
             // An oracle may let each of two voters lead in turn, without contact with the other. One uses odd epochs
             // and the other even ones, so that different transactions never get the same zxid.

@@ -10,6 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// LEADERINFO carries each server list as an id of this scheme in its `authinfo`, which Apache ZooKeeper ignores.
 const SERVER_LIST: &str = "serverList";
 
+/// How far a new epoch lies above the leader's current one if a command discards history. The discarded history may have
+/// had later epochs, whose zxids clients use as fencing tokens.
+const EPOCHS_SKIPPED: i64 = 1_000;
+const _: () = assert!(EPOCHS_SKIPPED < super::EPOCHS_AHEAD_MAX);
+
 /// The enabled safeguards. The default enables none, as in Apache ZooKeeper.
 #[derive(Debug, Default)]
 pub(crate) struct Safeguards {
@@ -27,6 +32,12 @@ pub(crate) struct Safeguards {
     pub has_oracle: bool,
     /// The members that have no data, or incomplete data.
     pub empty: BTreeSet<ServerId>,
+    /// The operator has chosen this leader's data.
+    pub is_chosen: bool,
+    /// The voters of each list that `resetMembership` has replaced. The leader does not wait for them.
+    pub replaced: Vec<Voters>,
+    /// The voters that have shown in the election that their data is intact, and not ahead of this leader's.
+    pub outvoted: BTreeSet<ServerId>,
 }
 
 impl Safeguards {
@@ -64,6 +75,22 @@ impl Safeguards {
 
     pub(crate) fn earlier_voters_agree(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
         self.earlier.iter().all(|(voters, _)| self.meets_every_quorum(voters, &agrees))
+    }
+
+    /// Whether a command lets the epoch begin although committed transactions may exist only on other members (R7).
+    fn discards_history(&self, is_present: impl Fn(ServerId) -> bool) -> bool {
+        let has_data = |id| (is_present(id) || self.outvoted.contains(&id)) && !self.empty.contains(&id);
+        self.is_chosen || self.replaced.iter().any(|voters| !self.meets_every_quorum(voters, has_data))
+    }
+
+    /// The lowest possible new epoch. It counts from the current one, so that attempts which fail in discovery do not add up.
+    pub(crate) fn epoch_min(&self, is_present: impl Fn(ServerId) -> bool) -> i64 {
+        match self.rank {
+            Some((current, _)) if self.discards_history(is_present) => {
+                (current + EPOCHS_SKIPPED).min(i64::from(i32::MAX) - 1)
+            }
+            _ => 0,
+        }
     }
 
     fn meets_every_quorum(&self, voters: &Voters, is_in: impl Fn(ServerId) -> bool) -> bool {
@@ -109,6 +136,11 @@ impl Leader {
     /// Whether the initial history of the epoch is not chosen yet.
     pub(crate) fn is_discovering(&self) -> bool {
         matches!(self.phase, Phase::Discovery | Phase::Accepting)
+    }
+
+    /// Whether the initial history, which a quorum has just accepted, may lack transactions that clients have seen.
+    pub(crate) fn discards_history(&self) -> bool {
+        self.safeguards.discards_history(|id| self.accepted.contains_key(&id))
     }
 
     pub(super) fn note_standing(&mut self, link: LinkId, epoch: i64) {

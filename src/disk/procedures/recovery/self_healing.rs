@@ -203,15 +203,11 @@ impl<D: Disk> Storage<D> {
     /// Brings the record and the epoch files up to date, after a start has loaded usable data.
     pub(super) fn note_start(&self, tree: &Tree, fresh: Fresh, disputed: Option<(i64, i64)>) -> Result<(), StoreError> {
         let (Storage { disk, dirs, config, .. }, last, mut repair) = (self, tree.zxid(), None);
+        let reset = self.pending_reset(tree)?;
         self.update_record(|record| {
+            self.note_commands(record, reset, tree);
             if let Some(state) = &mut record.markers.state {
                 state.disputed = disputed;
-                if !config.is_quorum() {
-                    state.end_choice_for_standalone();
-                }
-                if disk.is_file(&dirs.snapshots.join(RESET_FILE)) {
-                    state.server_lists.clear();
-                }
             }
             if !config.self_healing_enabled {
                 return;

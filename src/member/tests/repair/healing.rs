@@ -212,11 +212,11 @@ fn an_empty_voter_counts_if_it_has_never_run_or_the_operator_says_so() {
         |setup| setup.markers.state.as_mut().unwrap().phase = Phase::Chosen { rolls_back: false },
         |setup| setup.member.self_healing = false,
     ];
-    for change in changes {
+    for (change, epoch) in changes.into_iter().zip([2, 1_001, 2]) {
         let mut world = with_data().with(change).lead();
         connect_learner(&mut world, 2, 0, Zxid::ZERO);
         world.advance(1);
-        assert_eq!(world.epochs.current, 2);
+        assert_eq!(world.epochs.current, epoch);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::connecting::{replacing_files, tree_at};
 use super::*;
+use crate::disk::markers::MemberState;
 use crate::reactor::event;
 
 fn has_stopped(world: &World) -> bool {
@@ -153,6 +154,28 @@ fn restore(world: &mut World, tree: Tree, is_saved: bool) -> Option<Zxid> {
     world.finish_job(Done::RestoreSaved(is_saved));
     let Some(&Output::Restored(result)) = world.outputs.last() else { panic!("the restore has not ended") };
     result
+}
+
+#[test]
+fn r7_a_restore_of_later_zxids_ends_the_sessions_that_the_server_does_not_know() {
+    let (mut world, mut tree) = (World::new(), *tree_at(Zxid(7)));
+    tree.restore_session(SESSION, 4_000);
+    restore(&mut world, tree, true);
+    assert!(world.shared.tree.borrow().sessions().is_empty());
+}
+
+#[test]
+fn r7_a_standalone_server_ends_all_sessions_only_while_it_has_the_last_old_one() {
+    for (last_old_session, remaining) in [(Some(8), 0), (Some(9), 2), (None, 2)] {
+        let mut setup = Setup::standalone();
+        setup.tree.restore_session(7, 4_000);
+        setup.tree.restore_session(8, 4_000);
+        setup.markers.state = Some(MemberState { last_old_session, ..MemberState::new(0) });
+
+        let mut world = setup.start();
+        world.settle();
+        assert_eq!(world.shared.tree.borrow().sessions().len(), remaining);
+    }
 }
 
 /// The zxids in the nodes of the older data say that nothing has changed.
