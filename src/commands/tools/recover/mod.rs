@@ -14,8 +14,8 @@ use clap::Args;
 use super::output::{Failure, Output};
 use super::tool_disk::data_set_aside;
 use super::{in_use, no_log_advice, path_exists, resolve_dirs};
-use crate::commands::tools::installation::{default_source, parse_path};
-use crate::config::{Config, Ensemble, SystemProperties};
+use crate::commands::tools::installation::{default_source, is_quick_start, load_config, parse_path};
+use crate::config::{Ensemble, SystemProperties};
 use crate::disk::markers::{self, FORCE_ELECTION};
 use crate::disk::procedures::disaster_recovery::{Survivor, names_in};
 use crate::disk::{Dirs, EpochFile, FolderLock, RealDisk, WATERMARK, read_epoch};
@@ -60,6 +60,8 @@ struct Member {
     /// Its server id and its server list, if a zoo.cfg was named.
     id: Option<i64>,
     configured: Option<Ensemble>,
+    /// Its configuration is known, and is that of a standalone server.
+    is_standalone: bool,
     /// False if its zoo.cfg turns self-healing off.
     heals: bool,
     /// Where earlier runs have put its data.
@@ -148,9 +150,11 @@ fn are_logs_elsewhere(dirs: &Dirs) -> Result<bool, Failure> {
 }
 
 fn examine(name: &Path, dirs: Dirs) -> Result<Member, Failure> {
-    let config = name.is_file().then(|| Config::load(name, &SystemProperties::default()).ok()).flatten();
+    let has_config = name.is_file() || is_quick_start(name);
+    let config = has_config.then(|| load_config(name, &SystemProperties::default()).ok()).flatten();
     Ok(Member {
         name: name.to_owned(),
+        is_standalone: config.as_ref().is_some_and(|config| !config.is_quorum()),
         heals: config.as_ref().is_none_or(|config| config.self_healing_enabled),
         set_aside: data_set_aside(&dirs),
         id: config.as_ref().and_then(|config| config.more.my_id),

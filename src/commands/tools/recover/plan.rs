@@ -31,6 +31,8 @@ pub(super) enum Work<'a> {
     /// An interrupted run has prepared everything.
     Resume(&'a Journal),
     Prepare(Choice<'a>),
+    /// The data of a server that has never been a member.
+    Standalone(Source<'a>),
 }
 
 impl<'a> Plan<'a> {
@@ -127,6 +129,11 @@ impl<'a> Plan<'a> {
     }
 
     fn start_with(&mut self, members: &[Member], member: &'a Member, source: Source<'a>) -> Result<Start<'a>, Failure> {
+        let has_joined = member.files.accepted_epoch.max(member.files.current_epoch) > Some(0);
+        if members.len() == 1 && member.is_standalone && !has_joined {
+            return Ok(Start { member, zxid: source.zxid(), work: Work::Standalone(source) });
+        }
+
         let mut choice = member.files.choice(source);
         // The next epoch must be one that none of these members has seen.
         choice.accepted_epoch = members.iter().map(|one| one.files.latest_epoch).fold(choice.accepted_epoch, i64::max);
@@ -244,6 +251,7 @@ impl<'a> Plan<'a> {
         let journal = self.start.as_ref().map(|start| match &start.work {
             Work::Resume(journal) => Ok((*journal).clone()),
             Work::Prepare(choice) => start.member.files.prepare(&RealDisk, choice, self.wall_ms),
+            Work::Standalone(source) => start.member.files.prepare_standalone(&RealDisk, *source, self.wall_ms),
         });
         let journal = journal.transpose()?;
         let resets = journal.as_ref().is_some_and(|journal| journal.creates(RESET_FILE));
@@ -313,7 +321,8 @@ fn refuse_unelectable(member: &Member) -> Result<(), Failure> {
 
 /// A warning if the other members will not take the chosen member's data by themselves.
 fn ineffective_choice(member: &Member) -> Option<String> {
-    let advice = "with selfHealing.enabled=false, run `oxkeeper recover --rejoin` on each other member";
+    let advice = "with selfHealing.enabled=false, run `oxkeeper recover --rejoin` on each other member. No \
+                  session ends, so restart all clients";
     server_list(member).filter(|_| !member.heals).map(|_| format!("{}: {advice}", member.name.display()))
 }
 

@@ -20,12 +20,13 @@ fn steps(plan: &Plan<'_>) -> Vec<String> {
         steps.push(format!("{name} starts the new ensemble at {zxid}"));
         match work {
             Work::Resume(_) => steps.push(format!("{name}: complete the recovery that was interrupted")),
+            Work::Standalone(source) => steps.push(format!(
+                "{name}: write {} as the new snapshot of {}, and move the old files to {aside}/",
+                name_of(*source),
+                member.files.standalone_start()
+            )),
             Work::Prepare(choice) => {
-                let source = match choice.source {
-                    Source::Current(_) => "the usable data",
-                    Source::Superseded(_) => "the superseded data",
-                    Source::EmptyTree => "an empty tree",
-                };
+                let source = name_of(choice.source);
                 steps.push(match choice.source.rewrites() {
                     true => format!("{name}: write {source} as a new snapshot, and move the old files to {aside}/"),
                     false => {
@@ -39,12 +40,23 @@ fn steps(plan: &Plan<'_>) -> Vec<String> {
                 ));
             }
         }
+        if member.heals {
+            steps.push("all sessions end when this data is served, with their ephemeral znodes".into());
+        }
     }
     for member in &plan.emptied {
         let (name, aside) = (member.name.display(), plan.aside_of(member));
         steps.push(format!("{name}: move the data, epoch and marker files to {aside}/, so that it starts empty"));
     }
     steps
+}
+
+fn name_of(source: Source<'_>) -> &'static str {
+    match source {
+        Source::Current(_) => "the usable data",
+        Source::Superseded(_) => "the superseded data",
+        Source::EmptyTree => "an empty tree",
+    }
 }
 
 /// The candidates and, if there is one, the plan.

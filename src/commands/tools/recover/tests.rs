@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use super::super::testing::{cases, contents, golden, text};
 use super::*;
 use crate::commands::tools::OWNERS;
+use crate::config::Config;
 use crate::disk::markers::{Committed, DATA_LOST, MARKERS, MemberState, Phase};
 use crate::disk::procedures::{Storage, disaster_recovery};
 use crate::disk::{self, LogOptions, LogWriter, ReadOptions};
@@ -463,6 +464,24 @@ fn a_server_starts_on_recovered_golden_directories() {
             let state = |report: &Value| ["nodes", "sessions", "digest"].map(|field| report["state"][field].clone());
             assert_eq!((&before["safeUpTo"], state(&before)), (&after["safeUpTo"], state(&after)), "{case}: {done}");
         }
+    }
+}
+
+#[test]
+fn r7_a_standalone_server_gets_a_later_epoch_and_no_sessions_but_a_members_data_stays_as_it_is() {
+    for (epoch, zxid, sessions) in [(0, Zxid::new(1, 0), 0), (1, Zxid::new(1, 3), 1)] {
+        let mut member = TestMember::new(epoch.into()).log(epoch, 1..=3, 0);
+        member.tree.restore_session(7, 4_000);
+        member.snapshot();
+        let config = format!("{}/zoo.cfg", member.name());
+        fs::write(&config, format!("dataDir={}\nclientPort=2181", member.name())).unwrap();
+
+        recover(&["--yes", &config]);
+
+        let tree = member.storage().load().unwrap().tree;
+        assert_eq!((tree.zxid(), tree.sessions().len()), (zxid, sessions));
+        let last_old_session = member.storage().markers().state.and_then(|state| state.last_old_session);
+        assert_eq!(last_old_session, tree.last_session());
     }
 }
 

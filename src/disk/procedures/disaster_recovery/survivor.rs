@@ -51,6 +51,16 @@ impl<'a> Source<'a> {
     pub(crate) fn rewrites(self) -> bool {
         !matches!(self, Source::Current(history) if history.problems.is_empty())
     }
+
+    /// An error names `staging`.
+    fn tree(self, disk: &impl ToolDisk, staging: &Dirs) -> Result<Tree, StoreError> {
+        let tree = self.history().map_or_else(|| Ok(new_tree()), |history| history.tree(disk));
+        tree.map_err(|why| StoreError::Folder { path: staging.snapshots.clone(), why })
+    }
+
+    fn has_digests(self) -> bool {
+        self.history().is_some_and(|history| history.has_digests)
+    }
 }
 
 /// The state in which the chosen member starts.
@@ -115,7 +125,9 @@ impl Survivor {
     ) -> Result<Journal, StoreError> {
         let (source, staging) = (choice.source, Journal::stage(disk, &self.dirs)?);
         if source.rewrites() {
-            write_snapshot(disk, source, &staging)?;
+            let mut tree = source.tree(disk, &staging)?;
+            tree.replace_at(source.zxid());
+            write_tree(disk, tree, source.has_digests(), Compression::None, &staging)?;
         }
 
         let lineage = source.history().map(|history| history.lineage.clone()).unwrap_or_default();
@@ -131,6 +143,28 @@ impl Survivor {
         let mut old = replaceable(disk, &self.dirs)?;
         old.retain(|name| source.rewrites() || MARKERS.contains(&&**name) || name.contains("Epoch"));
         Journal::commit(disk, &self.dirs, &aside_at(wall_ms), old, Some(source.zxid().0))
+    }
+
+    /// The zxid after which a standalone server continues: above all that its files may have had.
+    pub(crate) fn standalone_start(&self) -> Zxid {
+        Zxid((self.latest_epoch + 1) << 32)
+    }
+
+    /// Stages the data of a server that has never been a member. No other copy of it competes, so nothing has to wait
+    /// until it serves: the sessions end here, and no choice is recorded.
+    pub(crate) fn prepare_standalone(
+        &self,
+        disk: &impl ToolDisk,
+        source: Source<'_>,
+        wall_ms: i64,
+    ) -> Result<Journal, StoreError> {
+        let staging = Journal::stage(disk, &self.dirs)?;
+        let mut tree = source.tree(disk, &staging)?;
+        tree.end_sessions(|_, _| true);
+        tree.replace_at(self.standalone_start());
+        write_tree(disk, tree, source.has_digests(), Compression::None, &staging)?;
+
+        Journal::commit(disk, &self.dirs, &aside_at(wall_ms), replaceable(disk, &self.dirs)?, Some(source.zxid().0))
     }
 
     /// Sets the data aside, or completes an interrupted attempt to do so.
@@ -152,14 +186,6 @@ impl Survivor {
     pub(crate) fn allow_vote(&self, disk: &impl ToolDisk) -> Result<(), StoreError> {
         self.dirs.initialize_paths().take(1).try_for_each(|path| touch(disk, &path))
     }
-}
-
-fn write_snapshot(disk: &impl ToolDisk, source: Source<'_>, to: &Dirs) -> Result<(), StoreError> {
-    let tree = source.history().map_or_else(|| Ok(new_tree()), |history| history.tree(disk));
-    let mut tree = tree.map_err(|why| StoreError::Folder { path: to.snapshots.clone(), why })?;
-    tree.replace_at(source.zxid());
-
-    write_tree(disk, tree, source.history().is_some_and(|history| history.has_digests), Compression::None, to)
 }
 
 /// Writes the tree as one snapshot, and reads it back.
