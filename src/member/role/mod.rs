@@ -124,6 +124,8 @@ pub(super) struct Leading {
     pub admission: Admission,
     /// The `currentEpoch` that this leader writes once it has sent NEWLEADER, and before it serves.
     pub unsaved_epoch: Option<i64>,
+    /// If the tree has this session when the leader begins to serve, it ends all sessions.
+    pub last_old_session: Option<SessionId>,
     is_standalone: bool,
 }
 
@@ -143,6 +145,7 @@ impl Leading {
             rounds: Rounds::new(now.ms()),
             admission: Admission::new(Window::new(settings.health, settings.link_bytes_max)),
             unsaved_epoch: None,
+            last_old_session: None,
             is_standalone: false,
         })
     }

@@ -27,6 +27,7 @@ impl<S: SharedTree> Step<'_, S> {
         // Clients could not connect while the data was loaded.
         self.clients.engine.sessions.touch_all(self.cx.now.ms());
         self.timers.schedule_tick(self.cx.settings, self.cx.now);
+        self.propose_end_of_old_sessions();
 
         if self.quorum.is_some() {
             self.cx.metrics.unavailable(self.cx.now);
@@ -137,6 +138,7 @@ impl<S: SharedTree> Step<'_, S> {
         tracing::info!(epoch, role = ?mode, "serving clients");
 
         assert!(!self.replica.is_partial, "ATOMIC: clients resume on an incomplete snapshot");
+        self.propose_end_of_old_sessions();
         self.clients.pass_on_silences(self.role, &mut self.cx);
         let resubmitted = self.clients.end_hold(epoch, self.role, &mut self.cx);
         self.requests(self.clients.generation(), self.cx.now.us, resubmitted);
@@ -161,6 +163,7 @@ impl<S: SharedTree> Step<'_, S> {
             assert!(clients.pending.is_empty(), "epoch {epoch} begins with unapplied transactions");
             cx.shared.write(|tree| tree.set_zxid(Zxid(epoch << 32)));
             leading.phase = Phase::Serving(cx.shared.read(|tree| Cleanup::new(tree, cx.settings, cx.now)));
+            leading.last_old_session = quorum.arbiter.last_old_session();
             leading.begin_moves(epoch, clients, quorum, cx);
             clients.reset_sessions(cx);
             quorum.allow_reconfiguration(epoch, &mut clients.engine, cx.settings);
@@ -396,9 +399,7 @@ impl<S: SharedTree> Step<'_, S> {
     fn replace_data(&mut self, history: History, mut tree: Box<Tree>) {
         self.cx.shared.write(|current| {
             let next = history.last().max(current.zxid()).next();
-            if tree.zxid() < next {
-                tree.end_sessions_changed_in(current);
-            }
+            tree.end_sessions_changed_in(current);
 
             tree.replace_at(tree.zxid().max(next));
             std::mem::swap(current, &mut tree);
