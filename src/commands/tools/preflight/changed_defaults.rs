@@ -1,5 +1,5 @@
-//! The defaults that differ from those of Apache ZooKeeper or of Oxkeeper 1, as notes of `oxkeeper check`. A row
-//! appears only if the configuration at hand would meet it. To add one, add a row to [`CHANGES`].
+//! The defaults that differ from those of Apache ZooKeeper or of an earlier release, as notes of `oxkeeper check`. A
+//! row appears only if the configuration at hand would meet it. To add one, add a row to [`CHANGES`].
 
 use super::super::log_check::Finding;
 use super::note;
@@ -79,6 +79,12 @@ const CHANGES: &[Change] = &[
         what: "a container that has lost its transaction logs starts by itself only after a clean stop of this release",
         remedy: "Keep dataLogDir in a volume, and see \"Volumes\" in docs/deploy/container.md",
     },
+    Change {
+        applies: |config| config.more.ensemble.voters().count() == 3 && !config.follower_commit_enabled,
+        what: "a write through a follower takes two round trips between members, as on Apache ZooKeeper, and not one as on \
+               Oxkeeper 2.0",
+        remedy: "For distant members, see followerCommit.enabled in docs/guarantees/failover.md",
+    },
 ];
 
 fn has_remote_callers(config: &Config) -> bool {
@@ -93,6 +99,7 @@ pub(super) fn notes(config: &Config) -> impl Iterator<Item = Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Ensemble;
     use crate::security::tls::testing::config;
 
     #[test]
@@ -109,5 +116,17 @@ mod tests {
             let names = |lines| notes(&config(&format!("clientPort=1\n{lines}"))).any(|note| note.text.contains(topic));
             assert_eq!([meets, avoids].map(names), [true, false], "{topic}");
         }
+    }
+
+    #[test]
+    fn the_followers_commit_is_named_only_for_three_voters_without_the_key() {
+        let names = |voters: usize, key: &str| {
+            let lines = String::from_iter((1..=voters).map(|id| format!("server.{id}=zk{id}:2888:3888\n")));
+            let mut config = config(&format!("clientPort=1\nfollowerCommit.enabled={key}"));
+            config.more.ensemble = Ensemble::parse_text(&lines, false, false).unwrap();
+            notes(&config).any(|note| note.text.contains("two round trips"))
+        };
+
+        assert_eq!([names(3, "false"), names(3, "true"), names(5, "false")], [true, false, false]);
     }
 }
