@@ -6,6 +6,11 @@
 
 use std::io::{self, IsTerminal, Write};
 
+use crate::wire::printable;
+
+/// A longer cell does not widen its column any further.
+const COLUMN_CHARS_MAX: usize = 100;
+
 /// A writer that escapes control characters if its destination is a terminal.
 ///
 /// Each write must hold whole characters, so put any buffer inside this writer, not around it.
@@ -45,7 +50,7 @@ impl<W: Write> Write for TerminalSafe<W> {
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {
-        if crate::wire::printable::is_unsafe(c) && !matches!(c, '\t' | '\n') && !text[at..].starts_with("\r\n") {
+        if printable::is_unsafe(c) && !matches!(c, '\t' | '\n') && !text[at..].starts_with("\r\n") {
             escaped.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {
             escaped.push(c);
@@ -56,14 +61,18 @@ pub(crate) fn escape(text: &str) -> String {
 
 /// Formats rows as aligned columns. The cells are escaped, because they come from the network.
 pub(crate) fn table(rows: &[Vec<String>]) -> String {
-    let escape = |row: &Vec<String>| row.iter().map(|cell| crate::wire::printable::escape(cell).into_owned()).collect();
-    let rows: Vec<Vec<String>> = rows.iter().map(escape).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).min(100);
+    let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
+    for row in rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = printable::escape(cell).chars().take(COLUMN_CHARS_MAX).count().max(*width);
+        }
+    }
+
     let line = |row: &Vec<String>| {
-        let cells: Vec<_> = row.iter().enumerate().map(|(column, cell)| format!("{cell:0$}", width(column))).collect();
-        cells.join("  ").trim_end().to_owned()
+        let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{:width$}", printable::escape(cell)));
+        Vec::from_iter(cells).join("  ").trim_end().to_owned()
     };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+    Vec::from_iter(rows.iter().map(line)).join("\n")
 }
 
 #[cfg(test)]
@@ -87,6 +96,12 @@ mod tests {
         ] {
             assert_eq!(written(true, raw), shown.as_bytes(), "{shown}");
         }
+    }
+
+    #[test]
+    fn a_column_is_as_wide_as_its_widest_escaped_cell() {
+        let rows = [["é", "b"], ["\n", ""]].map(|row| row.map(String::from).to_vec());
+        assert_eq!(table(&rows), "é      b\n\\u{a}");
     }
 
     #[test]
