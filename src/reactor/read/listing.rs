@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Shorter lists are not cached, because encoding them is as fast as a lookup.
 const CHILDREN_MIN: usize = 32;
-/// The cache is cleared when its lists would exceed this size.
+/// Lists are evicted when they would exceed this size together. Longer lists are kept apart, and evict only each other.
 const BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,29 +37,45 @@ struct Lists {
     bytes: usize,
 }
 
+impl Lists {
+    fn remove(&mut self, id: NodeId) {
+        if let Some((_, names)) = self.by_node.remove(&id) {
+            self.bytes -= names.len();
+        }
+    }
+
+    fn insert(&mut self, id: NodeId, state: State, names: Arc<[u8]>) {
+        if self.bytes + names.len() > BYTES_MAX {
+            // Evicting a list that an unsent reply shares would free nothing, and its next reader would encode it again.
+            self.by_node.retain(|_, (_, names)| Arc::strong_count(names) > 1);
+            self.by_node.shrink_to_fit();
+            self.bytes = self.by_node.values().map(|(_, names)| names.len()).sum();
+        }
+
+        self.bytes += names.len();
+        self.by_node.insert(id, (state, names));
+    }
+}
+
+/// The lists of up to [`BYTES_MAX`], and the longer ones.
 #[derive(Debug, Default)]
-pub(crate) struct ListingCache(Lock<Lists>);
+pub(crate) struct ListingCache(Lock<[Lists; 2]>);
 
 impl ListingCache {
     /// Returns the bytes that it held.
     pub(crate) fn clear(&self) -> usize {
-        self.0.with(std::mem::take).bytes
+        self.0.with(std::mem::take).iter().map(|lists| lists.bytes).sum()
     }
 
     fn insert(&self, id: NodeId, state: State, names: &[u8]) {
-        let names = (names.len() <= BYTES_MAX).then(|| Arc::<[u8]>::from(names));
+        let names = Arc::<[u8]>::from(names);
 
-        self.0.with(|lists| {
-            if let Some((_, old)) = lists.by_node.remove(&id) {
-                lists.bytes -= old.len();
-            }
-            let Some(names) = names else { return };
+        self.0.with(|[short, long]| {
+            short.remove(id);
+            long.remove(id);
 
-            if lists.bytes + names.len() > BYTES_MAX {
-                *lists = Lists::default();
-            }
-            lists.bytes += names.len();
-            lists.by_node.insert(id, (state, names));
+            let lists = if names.len() > BYTES_MAX { long } else { short };
+            lists.insert(id, state, names);
         });
     }
 }
@@ -111,8 +127,8 @@ impl Listings {
     pub(super) fn cached(&self, id: NodeId, node: &Node) -> Option<Arc<[u8]>> {
         let cache = self.cache.as_ref().filter(|_| node.children().len() >= CHILDREN_MIN)?;
 
-        cache.0.with(|lists| {
-            let (state, names) = lists.by_node.get(&id)?;
+        cache.0.with(|both| {
+            let (state, names) = both.iter().find_map(|lists| lists.by_node.get(&id))?;
             (*state == State::of(node, self.era)).then(|| names.clone())
         })
     }
@@ -162,8 +178,8 @@ mod tests {
         check(&tree);
     }
 
-    #[test]
-    fn a_list_that_is_too_long_to_cache_evicts_no_other() {
+    /// A tree with these parents, whose lists have a little more than these bytes.
+    fn tree_with(parents: &[(&str, usize)]) -> Tree {
         let mut tree = Tree::new(OwnerRules::default(), false);
         let mut zxid = 0;
         let mut create = |path: String| {
@@ -173,24 +189,59 @@ mod tests {
                 Txn::Create(CreateTxn { path: Some(path.into()), data: None, acl: None, kind, parent_cversion: -1 });
             tree.apply(&TxnHeader { zxid, op: OpCode::CREATE.0, ..TxnHeader::default() }, &txn, None);
         };
-        for (parent, length) in [("/short", 10), ("/long", BYTES_MAX / CHILDREN_MIN)] {
+        for &(parent, bytes) in parents {
             create(parent.into());
-            (0..CHILDREN_MIN).for_each(|n| create(format!("{parent}/{n}{}", "x".repeat(length))));
+            (0..CHILDREN_MIN).for_each(|n| create(format!("{parent}/{n}{}", "x".repeat(bytes / CHILDREN_MIN))));
         }
+        tree
+    }
+
+    fn list(listings: &mut Listings, tree: &Tree, path: &str) {
+        let id = tree.find(path).unwrap();
+        listings.put(tree, id, tree.node(id), &mut Vec::new());
+    }
+
+    fn cached(listings: &Listings, tree: &Tree, path: &str) -> Option<Arc<[u8]>> {
+        let id = tree.find(path).unwrap();
+        listings.cached(id, tree.node(id))
+    }
+
+    #[test]
+    fn a_long_list_and_a_short_one_do_not_evict_each_other() {
+        let tree = tree_with(&[("/short", 0), ("/long", BYTES_MAX)]);
         let mut listings = Listings::default();
         for path in ["/short", "/long", "/short", "/long"] {
-            let id = tree.find(path).unwrap();
-            listings.put(&tree, id, tree.node(id), &mut Vec::new());
+            list(&mut listings, &tree, path);
         }
-        let cache = listings.cache.clone().unwrap();
-        assert_eq!((listings.found, cache.0.with(|lists| lists.by_node.len())), (1, 1));
+        assert_eq!(listings.found, 2);
+    }
 
-        let id = tree.find("/short").unwrap();
-        let mut other = Listings::within(cache);
-        assert!(other.cached(id, tree.node(id)).is_some(), "reactors share their lists");
+    #[test]
+    fn a_list_is_evicted_only_when_no_reply_shares_it() {
+        for bytes in [BYTES_MAX / 2, BYTES_MAX] {
+            let paths = ["/shared", "/sent", "/new"];
+            let tree = tree_with(&paths.map(|path| (path, bytes)));
+            let mut listings = Listings::default();
+
+            list(&mut listings, &tree, "/shared");
+            let _reply = cached(&listings, &tree, "/shared");
+            list(&mut listings, &tree, "/sent");
+            list(&mut listings, &tree, "/new");
+            assert_eq!(paths.map(|path| cached(&listings, &tree, path).is_some()), [true, false, true]);
+        }
+    }
+
+    #[test]
+    fn reactors_share_their_lists_unless_they_may_read_different_trees() {
+        let tree = tree_with(&[("/a", 0)]);
+        let mut listings = Listings::default();
+        list(&mut listings, &tree, "/a");
+
+        let mut other = Listings::within(listings.cache.clone().unwrap());
+        assert!(cached(&other, &tree, "/a").is_some());
 
         other.begin_era((1, 0));
-        listings.put(&tree, id, tree.node(id), &mut Vec::new());
-        assert!(other.cached(id, tree.node(id)).is_none(), "unless they may read different trees");
+        list(&mut listings, &tree, "/a");
+        assert!(cached(&other, &tree, "/a").is_none());
     }
 }
