@@ -1,6 +1,7 @@
 //! The table of admin commands. Each entry has the command's names, the data that it needs, its side effect, and its
 //! text and JSON renderers. The four-letter words and the admin server share this table.
 
+use super::jackson::Document;
 use super::json::{self, Fields};
 use super::{monitor, text, top, view::View};
 
@@ -84,6 +85,8 @@ pub(crate) struct Command {
     pub(super) effect: Option<Effect>,
     pub(super) text: fn(&View, &mut String),
     pub(super) json: fn(&View, &mut Fields),
+    /// Writes the fields that grow with the clients or the data. They follow those of `json`.
+    pub(super) lists: fn(&View, &mut Document),
     /// The action that the admin server performs for a command.
     pub work: Work,
 }
@@ -99,9 +102,9 @@ pub(crate) static COMMANDS: &[Command] = &[
         ..both("configuration", "conf", &[Part::Settings, Part::Sizes], text::configuration, json::configuration)
     },
     resetting("connection_stat_reset", "crst", Effect::ResetConnections, text::connections_reset),
-    both("connections", "cons", &[Part::Connections], text::connections, json::connections),
+    listing("connections", "cons", &[Part::Connections], text::connections, json::connections),
     both("dirs", "dirs", &[Part::Sizes], text::dirs, json::dirs),
-    both("dump", "dump", &[Part::Sessions, Part::Connections], text::dump, json::dump),
+    listing("dump", "dump", &[Part::Sessions, Part::Connections], text::dump, json::dump),
     Command {
         aliases: &["env"],
         ..always("environment", "envi", &[Part::Environment], text::environment, json::environment)
@@ -130,7 +133,8 @@ pub(crate) static COMMANDS: &[Command] = &[
     resetting("stat_reset", "srst", Effect::ResetStatistics, text::statistics_reset),
     Command {
         parts_of_json: &[Part::Sizes, Part::Metrics],
-        ..both("stats", "stat", &[Part::Statistics, Part::Connections], text::stats, json::stats)
+        lists: json::brief_connections,
+        ..both("stats", "stat", &[Part::Statistics, Part::Connections], text::stats, json::server_stats)
     },
     Command {
         needs_server: false,
@@ -138,15 +142,15 @@ pub(crate) static COMMANDS: &[Command] = &[
     },
     only_admin("voting_view", &[], &[Part::Ensemble], json::voting_view),
     both("watch_summary", "wchs", &[Part::WatchSummary], text::watch_summary, json::watch_summary),
-    both("watches", "wchc", &[Part::Watches], text::watches, json::watches),
-    both("watches_by_path", "wchp", &[Part::Watches], text::watches_by_path, json::watches_by_path),
+    listing("watches", "wchc", &[Part::Watches], text::watches, json::watches),
+    listing("watches_by_path", "wchp", &[Part::Watches], text::watches_by_path, json::watches_by_path),
     Command { needs_server: false, ..only_admin("zabstate", &[], &[Part::Ensemble], json::zab_state) },
 ];
 
 /// The commands that only Oxkeeper has. The admin server's index omits them, so that it matches Java's.
 pub(crate) static OWN: &[Command] = &[
     both("top", "otop", &[Part::Talk, Part::Statistics, Part::WatchSummary], top::text, top::json),
-    both("watch_counts", "wcnt", &[Part::Talk], top::watch_counts, top::watch_counts_json),
+    listing("watch_counts", "wcnt", &[Part::Talk], top::watch_counts, top::watch_counts_json),
 ];
 
 /// Iterates over [`COMMANDS`] and [`OWN`].
@@ -181,8 +185,19 @@ const fn both(
         effect: None,
         text,
         json,
+        lists: |_, _| {},
         work: Work::Answer,
     }
+}
+
+const fn listing(
+    name: &'static str,
+    word: &'static str,
+    parts: &'static [Part],
+    text: fn(&View, &mut String),
+    lists: fn(&View, &mut Document),
+) -> Command {
+    Command { lists, ..both(name, word, parts, text, json::nothing) }
 }
 
 const fn always(

@@ -2,6 +2,7 @@
 //! the Java server. [`super::jackson`] formats the document.
 
 use super::commands::{Command, Effect, NOT_SERVING, Part};
+use super::jackson::Document;
 use super::java_text::{host_and_port, mean, socket_address};
 use super::version;
 use super::view::{Connection, Endpoints, Extent, Latency, Mode, Sessions, View};
@@ -37,12 +38,25 @@ impl Command {
         mask.parse().map(|mask| Some(Effect::SetTraceMask(mask))).map_err(|_| format!("{USAGE}, got {mask}"))
     }
 
-    /// Returns the parts of the view that [`Self::answer`] needs.
+    /// Returns the parts of the view that [`Self::document`] needs.
     pub(crate) fn needs(&self) -> Vec<Part> {
         [self.parts, self.parts_of_json].concat()
     }
 
-    /// Builds the admin server's response.
+    /// The text of the admin server's response. `warning` says that a list is incomplete.
+    pub(crate) fn document(&self, view: &View, warning: Option<&str>) -> String {
+        let mut fields = Fields::new();
+        (self.json)(view, &mut fields);
+        let trailer = with_trailer(Fields::new(), self.name, warning);
+
+        let mut document = Document::default();
+        document.put_all(&fields);
+        (self.lists)(view, &mut document);
+        document.put_all(&trailer.into_iter().filter(|(name, _)| !fields.contains_key(name)).collect());
+        document.finish()
+    }
+
+    /// The fields of that response, for a command without `lists`.
     pub(crate) fn answer(&self, view: &View) -> Fields {
         let mut fields = Fields::new();
         (self.json)(view, &mut fields);
@@ -98,13 +112,17 @@ pub(super) fn initial_configuration(view: &View, out: &mut Fields) {
     put!(out, "initial_configuration": view.settings.text);
 }
 
-pub(super) fn connections(view: &View, out: &mut Fields) {
+pub(super) fn connections(view: &View, out: &mut Document) {
     put_connections(view, detailed, out);
 }
 
-fn put_connections(view: &View, fields: fn(&Connection) -> Fields, out: &mut Fields) {
-    let shown = |connections: &[Connection]| -> Vec<Fields> { connections.iter().map(fields).collect() };
-    put!(out, "connections": shown(&view.connections), "secure_connections": shown(&view.secure_connections));
+pub(super) fn brief_connections(view: &View, out: &mut Document) {
+    put_connections(view, brief, out);
+}
+
+fn put_connections(view: &View, fields: fn(&Connection) -> Fields, out: &mut Document) {
+    out.put_list("connections", view.connections.iter().map(fields));
+    out.put_list("secure_connections", view.secure_connections.iter().map(fields));
 }
 
 fn brief(connection: &Connection) -> Fields {
@@ -119,7 +137,8 @@ fn brief(connection: &Connection) -> Fields {
     out
 }
 
-fn detailed(connection: &Connection) -> Fields {
+/// One entry of the command `connections`.
+pub(crate) fn detailed(connection: &Connection) -> Fields {
     let mut out = brief(connection);
     let session = connection.session.as_ref();
     let latency = session.map_or(Latency::default(), |session| session.latency);
@@ -144,19 +163,18 @@ pub(super) fn dirs(view: &View, out: &mut Fields) {
     put!(out, "datadir_size": view.sizes.data_dir, "logdir_size": view.sizes.log_dir);
 }
 
-pub(super) fn dump(view: &View, out: &mut Fields) {
-    let mut expiries = Fields::new();
+pub(super) fn dump(view: &View, out: &mut Document) {
     let (Sessions::Tracked { local, .. } | Sessions::Learned { local, .. }) = &view.sessions;
     let global = match &view.sessions {
         Sessions::Tracked { global, .. } => global.as_slice(),
         Sessions::Learned { .. } => &[],
     };
-    for (at, sessions) in local.iter().flatten().chain(global) {
-        expiries.insert(at.to_string(), json!(sessions));
-    }
-    let ephemerals: Fields =
-        view.ephemerals.iter().map(|(session, paths)| (session.to_string(), json!(paths))).collect();
-    put!(out, "expiry_time_to_session_ids": expiries, "session_id_to_ephemeral_paths": ephemerals);
+    // As in `LeaderSessionTracker`, global sessions replace the local ones that expire at the same time.
+    let mut expiries = BTreeMap::new();
+    expiries.extend(local.iter().flatten().chain(global).map(|(at, sessions)| (at, sessions)));
+
+    out.put_map("expiry_time_to_session_ids", expiries);
+    out.put_map("session_id_to_ephemeral_paths", view.ephemerals.iter().map(|(session, paths)| (session, paths)));
 }
 
 pub(super) fn environment(view: &View, out: &mut Fields) {
@@ -250,11 +268,6 @@ pub(super) fn server_stats(view: &View, out: &mut Fields) {
     put!(out, "node_count": statistics.nodes);
 }
 
-pub(super) fn stats(view: &View, out: &mut Fields) {
-    server_stats(view, out);
-    put_connections(view, brief, out);
-}
-
 pub(super) fn watch_summary(view: &View, out: &mut Fields) {
     let summary = view.watch_summary;
     put!(out,
@@ -264,17 +277,12 @@ pub(super) fn watch_summary(view: &View, out: &mut Fields) {
     );
 }
 
-pub(super) fn watches(view: &View, out: &mut Fields) {
-    let watches: Fields = view.watches.iter().map(|(session, paths)| (session.to_string(), json!(paths))).collect();
-    put!(out, "session_id_to_watched_paths": watches);
+pub(super) fn watches(view: &View, out: &mut Document) {
+    out.put_map("session_id_to_watched_paths", view.watches.iter().map(|(session, paths)| (session, paths)));
 }
 
-pub(super) fn watches_by_path(view: &View, out: &mut Fields) {
-    let mut paths: BTreeMap<&str, Vec<i64>> = BTreeMap::new();
-    for (session, watched) in &view.watches {
-        watched.iter().for_each(|path| paths.entry(path).or_default().push(*session));
-    }
-    put!(out, "path_to_session_ids": paths);
+pub(super) fn watches_by_path(view: &View, out: &mut Document) {
+    out.put_map("path_to_session_ids", view.watchers_by_path());
 }
 
 /// Returns the ensemble only while this server serves as part of a quorum, as Java does.

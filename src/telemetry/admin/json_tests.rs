@@ -26,7 +26,7 @@ fn golden(role: &str, name: &str) -> String {
 }
 
 fn shown(name: &str, view: &View) -> String {
-    jackson::document(&named(name).unwrap().answer(view))
+    named(name).unwrap().document(view, None)
 }
 
 fn int(value: &Value, name: &str) -> i64 {
@@ -348,6 +348,17 @@ fn error_responses_match_java() {
     for (fields, expected) in rows {
         assert_eq!(jackson::document(&fields), expected);
     }
+}
+
+#[test]
+fn an_incomplete_listing_ends_with_its_warning() {
+    let view =
+        View { watches: vec![(1, vec!["/b".into(), "/a".into()]), (2, vec!["/b".into()])], ..View::not_serving() };
+    assert_eq!(
+        named("wchp").unwrap().document(&view, Some("cut")),
+        "{\n  \"path_to_session_ids\" : {\n    \"/a\" : [ 1 ],\n    \"/b\" : [ 1, 2 ]\n  },\n  \
+         \"command\" : \"watches_by_path\",\n  \"error\" : \"cut\"\n}"
+    );
 }
 
 #[test]

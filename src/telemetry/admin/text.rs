@@ -231,13 +231,7 @@ pub(super) fn watches(view: &View, out: &mut String) {
 }
 
 pub(super) fn watches_by_path(view: &View, out: &mut String) {
-    let mut paths: BTreeMap<&str, Vec<i64>> = BTreeMap::new();
-    for (session, watched) in &view.watches {
-        for path in watched {
-            paths.entry(path).or_default().push(*session);
-        }
-    }
-    for (path, sessions) in paths {
+    for (path, sessions) in view.watchers_by_path() {
         line!(out, "{}", escape(path));
         for session in sessions {
             line!(out, "\t0x{session:x}");

@@ -2,6 +2,7 @@
 //! and `oxkeeper top` parses it. Totals are cumulative, so a caller can derive rates from two reports. The rates of the
 //! top talkers cover a decaying window; see `talkers`.
 
+use super::jackson::Document;
 use super::json::Fields;
 use super::view::{View, WatchSummary};
 use crate::telemetry::talkers::{Measure, Ranking, Summary};
@@ -250,9 +251,11 @@ pub(super) fn json(view: &View, out: &mut Fields) {
 }
 
 /// Renders the admin command `watch_counts`: the number of watched paths of each session.
-pub(super) fn watch_counts_json(view: &View, out: &mut Fields) {
-    let counts = view.talk.watches.iter().map(|(session, paths)| (hexadecimal(*session), Value::from(*paths)));
-    out.insert("session_id_to_watched_path_count".into(), Value::Object(counts.collect()));
+pub(super) fn watch_counts_json(view: &View, out: &mut Document) {
+    // A session that has just moved may still have two connections.
+    let counts = BTreeMap::from_iter(view.talk.watches.iter().copied());
+    let counts = counts.into_iter().map(|(session, paths)| (hexadecimal(session), paths));
+    out.put_map("session_id_to_watched_path_count", counts);
 }
 
 /// Renders `wcnt`: the number of watched paths of each session, in descending order.

@@ -56,6 +56,24 @@ pub(crate) struct View {
 }
 
 impl View {
+    /// The watched paths in ascending order, each with its sessions.
+    pub(super) fn watchers_by_path(&self) -> impl Iterator<Item = (&str, Vec<SessionId>)> {
+        let watches =
+            self.watches.iter().flat_map(|(session, paths)| paths.iter().map(|path| (path.as_str(), *session)));
+        let mut watches = Vec::from_iter(watches);
+        watches.sort_by_key(|(path, _)| *path);
+
+        let mut watches = watches.into_iter().peekable();
+        std::iter::from_fn(move || {
+            let (path, first) = watches.next()?;
+            let mut sessions = vec![first];
+            while let Some((_, session)) = watches.next_if(|(other, _)| *other == path) {
+                sessions.push(session);
+            }
+            Some((path, sessions))
+        })
+    }
+
     /// Creates an empty view of a server that is not serving.
     pub(crate) fn not_serving() -> Self {
         View {

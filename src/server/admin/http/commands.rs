@@ -200,11 +200,7 @@ async fn fields(
         Ok(None) => {}
     }
     let properties = if command.needs().contains(&Part::Properties) { shared.properties() } else { Vec::new() };
-    let render = move |view: View, warning: Option<&str>| {
-        let mut fields = command.answer(&View { properties, ..view });
-        fields.extend(warning.map(|warning| ("error".to_owned(), warning.into())));
-        jackson::document(&fields)
-    };
+    let render = move |view: View, warning: Option<&str>| command.document(&View { properties, ..view }, warning);
     let output = match running {
         Some(running) => running.runner.report(command.needs(), viewer, render).await,
         None => Ok(render(shared.unloaded(), None).into()),

@@ -11,6 +11,8 @@ use crate::security::auth;
 use crate::server::admin::health::HealthView;
 use crate::state::tree::{AclList, Node, Owner, Tree};
 use crate::telemetry::admin::commands::named;
+use crate::telemetry::admin::json::detailed;
+use crate::telemetry::admin::view::Connection;
 use crate::telemetry::admin::{Part, View};
 use crate::wire::printable;
 use crate::wire::proto::acl;
@@ -180,24 +182,31 @@ fn connections_of(mut view: View, parameters: &BTreeMap<String, String>) -> Valu
     let parameter = |name: &str| parameters.get(name).map_or("", String::as_str);
     let (filter, sort) = (parameter("filter").to_lowercase(), parameter("sort"));
     view.connections.append(&mut view.secure_connections);
-    let total = view.connections.len();
-    let Value::Array(mut found) = fields("connections", &view)["connections"].take() else {
-        return json!({ "connections": [], "found": 0, "total": 0 });
-    };
-    for connection in &mut found {
-        let session = connection["session_id"].as_i64().filter(|session| *session != 0);
-        connection["session_id"] = session.map(|session| format!("0x{session:x}")).into();
+
+    // Only the sort key of each connection is kept, because there may be very many.
+    let mut found = Vec::new();
+    for connection in &view.connections {
+        let mut row = row_of(connection);
+        let texts = ["remote_socket_address", "session_id", "last_operation"].map(|name| row[name].as_str());
+        if texts.map(Option::unwrap_or_default).join(" ").to_lowercase().contains(&filter) {
+            found.push((row[sort].take(), connection));
+        }
     }
-    let searched = ["remote_socket_address", "session_id", "last_operation"];
-    let texts = |connection: &Value| searched.map(|name| connection[name].as_str().unwrap_or_default()).join(" ");
-    found.retain(|connection| texts(connection).to_lowercase().contains(&filter));
-    found.sort_by(|one, other| compare_fields(&one[sort], &other[sort]));
+
+    found.sort_by(|(one, _), (other, _)| compare_fields(one, other));
     if parameter("reversed") == "true" {
         found.reverse();
     }
-    let number = found.len();
-    found.truncate(CONNECTIONS_MAX);
-    json!({ "connections": found, "found": number, "total": total })
+
+    let rows = Vec::from_iter(found.iter().take(CONNECTIONS_MAX).map(|(_, connection)| row_of(connection)));
+    json!({ "connections": rows, "found": found.len(), "total": view.connections.len() })
+}
+
+fn row_of(connection: &Connection) -> Value {
+    let mut row = Value::Object(detailed(connection));
+    let session = row["session_id"].as_i64().filter(|session| *session != 0);
+    row["session_id"] = session.map(|session| format!("0x{session:x}")).into();
+    row
 }
 
 /// Orders numbers descending, and strings ascending.
