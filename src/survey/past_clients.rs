@@ -2,10 +2,13 @@
 //! line, in two files in `dataDir`.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+
+/// Bytes that are read from a file at once.
+const READ_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PastClient {
@@ -28,19 +31,25 @@ impl PastClient {
         ["clients.old.jsonl", "clients.jsonl"].map(|name| data_dir.join(name))
     }
 
-    /// Oldest first. A missing file has no entries, and a damaged line is skipped.
-    pub(crate) fn read(data_dir: &Path) -> Result<Vec<PastClient>, String> {
-        let mut entries = Vec::new();
+    /// Visits the entries, oldest first. A missing file has no entries, and a damaged line is skipped.
+    pub(crate) fn read(data_dir: &Path, mut visit: impl FnMut(PastClient)) -> Result<(), String> {
         for path in Self::files(data_dir) {
-            let mut bytes = Vec::new();
-            match File::open(&path).and_then(|file| file.take(Self::FILE_BYTES_MAX).read_to_end(&mut bytes)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(format!("cannot read {}: {error}", path.display()));
-                }
-                _ => {}
+            if let Err(error) = Self::read_file(&path, &mut visit)
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                return Err(format!("cannot read {}: {error}", path.display()));
             }
-            entries.extend(bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()));
         }
-        Ok(entries)
+        Ok(())
+    }
+
+    fn read_file(path: &Path, visit: &mut impl FnMut(PastClient)) -> io::Result<()> {
+        let file = File::open(path)?.take(Self::FILE_BYTES_MAX);
+        for line in BufReader::with_capacity(READ_BYTES, file).split(b'\n') {
+            if let Ok(entry) = serde_json::from_slice(&line?) {
+                visit(entry);
+            }
+        }
+        Ok(())
     }
 }

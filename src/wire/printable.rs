@@ -29,12 +29,16 @@ pub(crate) fn escape_json(document: &str) -> Cow<'_, str> {
 }
 
 /// A JSON value on one line, without unsafe characters.
-pub(crate) fn json(value: &serde_json::Value) -> String {
-    escape_json(&value.to_string()).into_owned()
+pub(crate) fn json(value: &impl serde::Serialize) -> String {
+    let text = serde_json::to_string(value).expect("the program's types have texts or numbers as keys");
+    match escape_json(&text) {
+        Cow::Borrowed(_) => text,
+        Cow::Owned(escaped) => escaped,
+    }
 }
 
 /// Appends `\uXXXX`. All unsafe characters are in the Basic Multilingual Plane.
-pub(crate) fn push_json_escape(c: char, out: &mut String) {
+fn push_json_escape(c: char, out: &mut String) {
     write!(out, "\\u{:04X}", u32::from(c)).expect("writing to a string cannot fail");
 }
 

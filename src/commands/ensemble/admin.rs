@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{Common, Failure, INVALID, Outcome, Target, Waiter, invalid, refused, table};
-use crate::commands::http::{AdminUrl, Request};
+use crate::commands::http::{AdminUrl, Request, Response};
 use crate::survey::{MemberStatus, Move, Role, Status};
 use crate::wire::printable;
 
@@ -230,21 +232,37 @@ enum Denial {
 
 /// What an admin server has answered.
 struct Answer {
-    result: Result<Value, Failure>,
+    result: Result<Response, Failure>,
     denial: Option<Denial>,
+}
+
+/// The field that every response of an admin server has.
+#[derive(Deserialize)]
+struct Verdict {
+    error: Option<String>,
 }
 
 /// Runs an admin command, and returns its fields.
 pub(super) fn send(target: &Target, url: &AdminUrl, method: &str, command: &str) -> Result<Value, Failure> {
-    let Answer { result, denial } = send_once(target, url, method, command)?;
+    send_as(target, url, method, command)
+}
+
+/// Like [`send`]. A long list takes far less memory in a type of its own than as a [`Value`].
+pub(super) fn send_as<T: DeserializeOwned>(
+    target: &Target,
+    url: &AdminUrl,
+    method: &str,
+    command: &str,
+) -> Result<T, Failure> {
+    let Answer { mut result, denial } = send_once(target, url, method, command)?;
 
     // Behind NAT, even a connection from the member's own host can arrive from another address.
     if matches!(denial, Some(Denial::ForeignHost | Denial::Plaintext | Denial::Confined))
         && let Some(Ok(local)) = url.local.map(|local| target.local_url(local))
     {
-        return send_once(target, &local, method, command)?.result;
+        result = send_once(target, &local, method, command)?.result;
     }
-    result
+    serde_json::from_slice(result?.body()).map_err(|error| invalid(format!("admin server {}: {error}", url.server)))
 }
 
 /// The failure of a request to a local socket.
@@ -269,11 +287,11 @@ fn send_once(target: &Target, url: &AdminUrl, method: &str, command: &str) -> Re
     };
     let response = url.send(&request).map_err(|error| unreachable(&error))?;
 
-    let fields: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-    let why = fields["error"].as_str();
+    let verdict = serde_json::from_slice::<Verdict>(response.body()).ok();
+    let why = verdict.as_ref().and_then(|verdict| verdict.error.as_deref());
     let denial = match response.status {
-        200 if fields.is_object() && fields["error"].is_null() => {
-            return Ok(Answer { result: Ok(fields), denial: None });
+        200 if verdict.is_some() && why.is_none() => {
+            return Ok(Answer { result: Ok(response), denial: None });
         }
         0 if url.process.is_some() => return Err(unreachable(&"it has closed the connection")),
         401 if url.process.is_some() => None,

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::admin::{control_url, send};
+use super::admin::{control_url, send, send_as};
 use super::{Failure, Target, invalid, refused};
 use crate::commands::http::AdminUrl;
 use crate::os::local_socket::Process;
@@ -77,25 +78,55 @@ impl<'a> Census<'a> {
         send(self.target, url, method, command)
     }
 
-    /// Runs a command on all members, and leaves out those on which it fails. Fails if none remains.
-    pub(super) fn send_to_all(&mut self, method: &str, command: &str) -> Result<Vec<Value>, Failure> {
-        let mut responses = Vec::new();
-        for member in Vec::from_iter(self.urls.keys().copied()) {
-            match self.send(member, method, command) {
-                Ok(fields) => responses.push(fields),
+    /// Runs a command on one member after the other, and leaves out those on which it fails. Fails if none remains.
+    /// `take` gets each member's id and response before the next member is asked, because responses can be large.
+    pub(super) fn ask_each<T: DeserializeOwned>(
+        &mut self,
+        method: &str,
+        command: &str,
+        mut take: impl FnMut(i64, T),
+    ) -> Result<(), Failure> {
+        for (member, url) in self.urls.clone() {
+            match send_as(self.target, &url, method, command) {
+                Ok(response) => take(member, response),
                 Err(failure) => {
                     self.urls.remove(&member);
                     self.left_out.insert(member, failure.text);
                 }
             }
         }
-        if responses.is_empty() { Err(refused(self.notes().join("; "))) } else { Ok(responses) }
+        if self.urls.is_empty() { Err(refused(self.notes().join("; "))) } else { Ok(()) }
+    }
+
+    /// Like [`Census::ask_each`], for small responses.
+    pub(super) fn send_to_all(&mut self, method: &str, command: &str) -> Result<Vec<Value>, Failure> {
+        let mut responses = Vec::new();
+        self.ask_each(method, command, |_, fields| responses.push(fields))?;
+        Ok(responses)
     }
 
     /// Adds the sessions that the admin command `sessions` lists with this query.
     pub(super) fn count(&mut self, query: &str) -> Result<(), Failure> {
-        let responses = self.send_to_all("GET", &format!("sessions{query}"))?;
-        self.add(responses)
+        let mut sessions = std::mem::take(&mut self.sessions);
+        let mut blocked = std::mem::take(&mut self.blocked);
+
+        let result = self.ask_each("GET", &format!("sessions{query}"), |member, listing: SessionListing| {
+            for client in listing.blocked {
+                blocked.entry(client).or_default().insert(member);
+            }
+
+            // A member may still have the connection that a client has left.
+            let rank = |session: &Session| (session.member.is_none(), session.connected_ms);
+            for session in listing.sessions {
+                if sessions.get(&session.id).is_none_or(|known| rank(&session) < rank(known)) {
+                    sessions.insert(session.id.clone(), session);
+                }
+            }
+        });
+
+        self.sessions = sessions;
+        self.blocked = blocked;
+        result
     }
 
     /// Finds a session to act on.
@@ -108,24 +139,6 @@ impl<'a> Census<'a> {
     /// A refusal that the members which are left out may explain.
     pub(super) fn refusal(&self, why: String) -> Failure {
         refused([vec![why], self.notes()].concat().join("; "))
-    }
-
-    fn add(&mut self, responses: Vec<Value>) -> Result<(), Failure> {
-        for (member, fields) in self.urls.keys().zip(responses) {
-            let listing: SessionListing = serde_json::from_value(fields).map_err(|error| invalid(error.to_string()))?;
-            for client in listing.blocked {
-                self.blocked.entry(client).or_default().insert(*member);
-            }
-
-            // A member may still have the connection that a client has left.
-            let rank = |session: &Session| (session.member.is_none(), session.connected_ms);
-            for session in listing.sessions {
-                if self.sessions.get(&session.id).is_none_or(|known| rank(&session) < rank(known)) {
-                    self.sessions.insert(session.id.clone(), session);
-                }
-            }
-        }
-        Ok(())
     }
 
     /// The members that can be asked: the leader first, then the healthy ones.

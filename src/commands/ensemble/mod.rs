@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::connect::{self, ConnectArgs, Connector};
@@ -105,10 +106,10 @@ fn seconds(text: &str) -> Result<Duration, String> {
 }
 
 /// The exit code and the output of a command.
-struct Outcome {
+struct Outcome<Json = Value> {
     code: u8,
     text: String,
-    json: Value,
+    json: Json,
 }
 
 pub(crate) fn run(command: &Command, out: &mut Output) -> Result<u8, Failure> {
@@ -133,10 +134,10 @@ impl Common {
         Common { connection: self.connection.naming(servers), ..*self }
     }
 
-    fn run(
+    fn run<Json: Serialize>(
         &self,
         out: &mut Output,
-        command: impl FnOnce(&mut Target) -> Result<Outcome, Failure>,
+        command: impl FnOnce(&mut Target) -> Result<Outcome<Json>, Failure>,
     ) -> Result<u8, Failure> {
         let mut lacks_quorum = false;
         let outcome = self.connection.connector().map_err(invalid).and_then(|connector| {
@@ -161,7 +162,7 @@ impl Common {
         }
     }
 
-    fn print(&self, out: &mut Output, outcome: Result<Outcome, Failure>) -> Result<u8, Failure> {
+    fn print(&self, out: &mut Output, outcome: Result<Outcome<impl Serialize>, Failure>) -> Result<u8, Failure> {
         match &outcome {
             Ok(outcome) if self.json => writeln!(out, "{}", printable::json(&outcome.json))?,
             Ok(outcome) => writeln!(out, "{}", outcome.text)?,

@@ -5,20 +5,23 @@ use super::{Failure, Target, invalid};
 use crate::commands::connect::ConnectArgs;
 use crate::survey::{PastClient, Prober, TLS_RESPONSE_TIMEOUT};
 
-/// The entries of all members, and a note for each member that is left out. `pid` is a server to start from.
+/// A member's response.
+#[derive(serde::Deserialize)]
+struct Record {
+    past: Vec<PastClient>,
+}
+
+/// Visits the entries of all members, and returns a note for each member that is left out. `pid` is a server to start from.
 pub(crate) fn past_clients(
     connection: &ConnectArgs,
     pid: Option<u32>,
-) -> Result<(Vec<PastClient>, Vec<String>), Failure> {
+    visit: &mut dyn FnMut(PastClient),
+) -> Result<Vec<String>, Failure> {
     let connector = connection.connector().map_err(invalid)?;
     let prober = Prober { tls: connector.configuration.tls.clone(), timeout: TLS_RESPONSE_TIMEOUT };
     let target = Target::new(connector, prober);
     let mut census = Census::new(&target, &AdminArgs::starting_from(pid))?;
 
-    let mut entries = Vec::new();
-    for mut fields in census.send_to_all("GET", "sessions?past=true")? {
-        let past = serde_json::from_value::<Vec<PastClient>>(fields["past"].take());
-        entries.extend(past.map_err(|error| invalid(error.to_string()))?);
-    }
-    Ok((entries, census.notes()))
+    census.ask_each("GET", "sessions?past=true", |_, record: Record| record.past.into_iter().for_each(&mut *visit))?;
+    Ok(census.notes())
 }

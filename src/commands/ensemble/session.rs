@@ -1,7 +1,9 @@
 //! `oxkeeper session`: finds sessions across the ensemble, and acts on one session or client.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::admin::encoded;
@@ -103,20 +105,42 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<u8, Failure> {
     }
 }
 
+#[derive(Serialize)]
+struct WithWarnings<Json> {
+    #[serde(flatten)]
+    fields: Json,
+    warnings: Vec<String>,
+}
+
+/// The JSON output of `list`.
+#[derive(Serialize)]
+struct List {
+    sessions: Vec<Listed>,
+    blocked: Vec<String>,
+    not_blocked_on: BTreeMap<String, Vec<i64>>,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    session: Session,
+    requests_per_second: u64,
+}
+
 impl Options {
     /// Adds the members that were left out to the command's output.
-    fn run(
+    fn run<Json: Serialize>(
         &self,
         out: &mut Output,
-        command: impl FnOnce(&mut Census<'_>) -> Result<Outcome, Failure>,
+        command: impl FnOnce(&mut Census<'_>) -> Result<Outcome<Json>, Failure>,
     ) -> Result<u8, Failure> {
         self.common.run(out, |target| {
             let mut census = Census::new(target, &self.admins)?;
-            let mut outcome = command(&mut census)?;
+            let Outcome { code, mut text, json } = command(&mut census)?;
 
-            outcome.text.extend(census.notes().iter().map(|note| format!("\nwarning: {note}")));
-            outcome.json["warnings"] = census.notes().into();
-            Ok(outcome)
+            let warnings = census.notes();
+            text.extend(warnings.iter().map(|note| format!("\nwarning: {note}")));
+            Ok(Outcome { code, text, json: WithWarnings { fields: json, warnings } })
         })
     }
 }
@@ -161,45 +185,40 @@ fn rate(now: &Session, before: Option<&Session>) -> u64 {
     now.requests.saturating_sub(requests).saturating_mul(1_000) / elapsed_ms
 }
 
-fn list(census: &mut Census<'_>) -> Result<Outcome, Failure> {
+fn list(census: &mut Census<'_>) -> Result<Outcome<List>, Failure> {
     census.count("")?;
     let before = std::mem::take(&mut census.sessions);
     std::thread::sleep(RATE_INTERVAL);
     census.count("?all=true")?;
 
-    let mut sessions =
-        Vec::from_iter(census.sessions.values().map(|session| (rate(session, before.get(&session.id)), session)));
-    sessions.sort_by_key(|(rate, session)| (Reverse(*rate), session.member.is_none()));
+    let listed =
+        move |session: Session| Listed { requests_per_second: rate(&session, before.get(&session.id)), session };
+    let mut sessions = Vec::from_iter(std::mem::take(&mut census.sessions).into_values().map(listed));
+    sessions.sort_by_cached_key(|one| (Reverse(one.requests_per_second), one.session.member.is_none()));
 
     let mut rows = vec![HEAD.into_iter().chain(["REQUESTS/S"]).map(String::from).collect()];
-    let mut listed = Vec::new();
-    for (rate, session) in sessions {
+    for Listed { session, requests_per_second: rate } in &sessions {
         // A session without a known member may be connected to one that is left out.
         if session.member.is_some() || session.ephemerals > 0 || !census.left_out.is_empty() {
             rows.push([cells(session), vec![session.member.map_or("-".into(), |_| rate.to_string())]].concat());
         }
-
-        let mut fields = json!(session);
-        fields["requests_per_second"] = rate.into();
-        listed.push(fields);
     }
 
     let mut text = table(&rows);
-    if let hidden @ 1.. = listed.len() - (rows.len() - 1) {
+    if let hidden @ 1.. = sessions.len() - (rows.len() - 1) {
         text += &format!("\nnot shown: {hidden} disconnected sessions that own no znode; --json lists them");
     }
 
-    let mut not_blocked_on = json!({});
+    let mut not_blocked_on = BTreeMap::new();
     for (client, members) in &census.blocked {
-        let others = Vec::from_iter(census.urls.keys().filter(|id| !members.contains(*id)));
+        let others = Vec::from_iter(census.urls.keys().copied().filter(|id| !members.contains(id)));
         text += &format!("\nblocked: {}", escape(client));
         text.extend(others.iter().map(|id| format!("; not on server.{id}")));
-        not_blocked_on[client] = json!(others);
+        not_blocked_on.insert(client.clone(), others);
     }
 
-    let blocked = Vec::from_iter(census.blocked.keys());
-    let json = json!({"sessions": listed, "blocked": blocked, "not_blocked_on": not_blocked_on});
-    Ok(Outcome { code: 0, text, json })
+    let blocked = census.blocked.keys().cloned().collect();
+    Ok(Outcome { code: 0, text, json: List { sessions, blocked, not_blocked_on } })
 }
 
 fn find(census: &mut Census<'_>, id: &str) -> Result<Session, Failure> {

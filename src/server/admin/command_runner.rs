@@ -1,6 +1,7 @@
 //! Answers four-letter words and admin commands: gathers what the command's table entry needs, and lets `admin` render
 //! it. Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
 
+mod json_list;
 pub(in crate::server) mod listing;
 mod sessions;
 mod status;
@@ -8,6 +9,7 @@ mod viewer;
 mod watches;
 mod worker;
 
+pub(in crate::server) use json_list::JsonList;
 pub(in crate::server) use listing::ListingBudget;
 pub(in crate::server) use sessions::{Purpose, Selection};
 pub(in crate::server) use viewer::Viewer;

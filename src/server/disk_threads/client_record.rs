@@ -85,11 +85,16 @@ mod tests {
         std::fs::write(&files[1], "\n{\"time_ms\":").unwrap();
 
         let entry = |after_zxid| PastClient { after_zxid, identity: "a\n\"b".into(), ..PastClient::default() };
+        let read = || {
+            let mut entries = Vec::new();
+            PastClient::read(dir.path(), |entry| entries.push(entry)).unwrap();
+            entries
+        };
         append(&files, &[entry(0)], 1_000).unwrap();
-        assert_eq!(PastClient::read(dir.path()).unwrap(), [entry(0)]);
+        assert_eq!(read(), [entry(0)]);
 
         (1..=100).for_each(|zxid| append(&files, &[entry(zxid)], 1_000).unwrap());
-        let kept = PastClient::read(dir.path()).unwrap();
+        let kept = read();
         assert_eq!(kept, Vec::from_iter((101 - kept.len() as i64..=100).map(entry)));
         assert!(kept.len() > 10 && files.iter().all(|file| file.metadata().unwrap().len() <= 1_000));
     }

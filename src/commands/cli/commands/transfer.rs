@@ -180,7 +180,7 @@ fn write_export(
         if !entry.path.is_empty() {
             return write(&format!(",\n{}", entry_text(&entry)));
         }
-        let (path, mzxid) = (printable::json(&top.into()), hex(stat.mzxid));
+        let (path, mzxid) = (printable::json(&top), hex(stat.mzxid));
         write(&format!(
             "{{\"format\": \"{FORMAT}\", \"version\": {VERSION}, \"path\": {path}, \"mzxid\": \"{mzxid}\", \"nodes\": [\n{}",
             entry_text(&entry)
@@ -188,7 +188,7 @@ fn write_export(
     })?;
     let mut end = String::from("\n]");
     if !skipped.is_empty() {
-        end += &format!(", \"skipped\": {}", printable::json(&skipped.into()));
+        end += &format!(", \"skipped\": {}", printable::json(&skipped));
     }
     if !counters.is_empty() {
         end += &format!(", \"sequenceCounters\": {}", printable::json(&Value::from_iter(counters)));

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
 
-use super::clients::{AskMembers, Clients};
+use super::clients::{AskMembers, Client, Clients};
 use super::growth::Growth;
 use super::source::{Source, is_within};
 use crate::commands::cli::permissions;
@@ -16,7 +16,6 @@ use crate::commands::tools::output::{Failure, Output, print_diagnostic};
 use crate::commands::tools::parse_zxid;
 use crate::commands::tools::time::{self, Moment, rfc3339};
 use crate::commands::tools::timeline::{Gap, Timeline, operations, too_early};
-use crate::survey::PastClient;
 use crate::wire::printable::{escape, escape_json};
 use crate::wire::proto::acl::Acl;
 use crate::wire::proto::txn::{CreateKind, Txn, TxnHeader, TxnRecord};
@@ -125,7 +124,7 @@ struct Change<'a> {
     /// The inner `None` is null data.
     data: Option<Option<&'a [u8]>>,
     acl: Option<&'a [Acl]>,
-    client: Option<&'a PastClient>,
+    client: Option<&'a Client>,
 }
 
 impl<'a> Change<'a> {

@@ -1,7 +1,7 @@
 //! Lists, disconnects, expires and blocks the sessions of this server. It may wait for the core, so it runs on a worker.
 
 use super::listing::in_steps;
-use super::{CommandRunner, Viewer};
+use super::{CommandRunner, JsonList, Viewer};
 use crate::policy::guard::ClientPattern;
 use crate::reactor::messages::Delivery;
 use crate::reactor::{Bar, CloseReason, Connection, Reactor, Submission, Wanted};
@@ -10,10 +10,10 @@ use crate::server::locked;
 use crate::server::threads::blocking;
 use crate::state::engine::{ConnectionKey, Standing};
 use crate::state::tree::{Node, Owner, Tree};
-use crate::survey::{PastClient, Session, SessionListing};
+use crate::survey::{PastClient, Session};
 use crate::wire::proto::OpCode;
 use crate::wire::proto::session::SessionId;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 /// The most paths, and bytes of paths, in one list of a session.
@@ -135,41 +135,54 @@ impl CommandRunner {
         self.driver.tree.read(|tree| owner(tree, path))
     }
 
-    pub(in crate::server) async fn sessions(&self, selection: Selection) -> SessionListing {
+    /// The field `sessions` of a [`crate::survey::SessionListing`].
+    pub(in crate::server) async fn sessions(&self, selection: Selection) -> JsonList {
         let member = self.settings.server_id;
         let found =
             self.query_reactors(move |reactor, driver| connected(reactor, selection, member, driver.clock.now_ms()));
-        let mut sessions = BTreeMap::from_iter(found.await.into_iter().flatten());
+        let found = found.await;
+        let connected = HashMap::<_, _>::from_iter(found.iter().flatten().map(|(id, session)| (*id, session)));
 
-        let others: Vec<_> = self.driver.tree.read(|tree| match selection {
+        let mut ids: Vec<_> = self.driver.tree.read(|tree| match selection {
             Selection::Connected => Vec::new(),
-            Selection::All => tree.sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)).collect(),
-            Selection::One(id) => tree.sessions().get(&id).map(|timeout_ms| (id, *timeout_ms)).into_iter().collect(),
+            Selection::All => tree.sessions().keys().copied().collect(),
+            Selection::One(id) => vec![id],
         });
-        for (id, timeout_ms) in others {
-            sessions.entry(id).or_insert_with(|| Session { timeout_ms, ..Session::default() });
-        }
+        ids.extend(connected.keys());
+        ids.sort_unstable();
+        ids.dedup();
 
-        in_steps(&self.driver.tree, sessions.iter_mut().collect(), |tree, (id, session)| {
+        let mut list = JsonList::new("sessions");
+        in_steps(&self.driver.tree, ids, |tree, id| {
+            let mut session = match (connected.get(&id), tree.sessions().get(&id)) {
+                (Some(session), _) => Session::clone(session),
+                (None, Some(timeout_ms)) => Session { timeout_ms: *timeout_ms, ..Session::default() },
+                (None, None) => return true,
+            };
             session.id = format!("{id:#x}");
-            session.ephemerals = tree.ephemerals(*id).count();
-            session.can_move &= tree.sessions().contains_key(id);
-            if selection == Selection::One(*id) {
-                session.ephemeral_paths = Some(some_paths(tree.ephemerals(*id).map(|node| tree.path(node))));
+            session.ephemerals = tree.ephemerals(id).count();
+            session.can_move &= tree.sessions().contains_key(&id);
+            if selection == Selection::One(id) {
+                session.ephemeral_paths = Some(some_paths(tree.ephemerals(id).map(|node| tree.path(node))));
             }
+
+            list.push(&session);
             true
         });
-        SessionListing { sessions: sessions.into_values().collect(), blocked: self.blocked().await }
+        list
     }
 
     /// The files are read on another thread, so that a hung disk does not hold up the other commands for an incident.
-    pub(in crate::server) async fn past_clients(&self) -> Result<Vec<PastClient>, String> {
+    pub(in crate::server) async fn past_clients(&self) -> Result<JsonList, String> {
         let config = self.driver.live.config();
         if !config.history_record_clients {
             return Err("it has history.recordClients=false".into());
         }
 
-        let read = blocking(move || PastClient::read(&config.data_dir));
+        let read = blocking(move || {
+            let mut list = JsonList::new("past");
+            PastClient::read(&config.data_dir, |entry| list.push(&entry)).map(|()| list)
+        });
         tokio::time::timeout(TIMEOUT, read).await.ok().and_then(Result::ok).ok_or("its disk does not answer")?
     }
 

@@ -1,7 +1,7 @@
 //! The commands for an incident: `reload`, and those for sessions. All are privileged, and take their parameters from
 //! the URL.
 
-use super::super::command_runner::{CommandRunner, Purpose, Selection};
+use super::super::command_runner::{CommandRunner, JsonList, Purpose, Selection};
 use super::access::{authorize, viewer};
 use super::commands::{document, not_allowed};
 use super::routes::body;
@@ -29,6 +29,12 @@ enum Action {
     Block(ClientPattern),
     Unblock(ClientPattern),
     Report,
+}
+
+/// The fields of a response.
+struct Answer {
+    list: Option<JsonList>,
+    fields: Value,
 }
 
 /// The parameters that have not been taken yet.
@@ -134,13 +140,17 @@ pub(super) async fn run(shared: &Shared, command: &'static Command, post: bool, 
     let runner = running.runner.clone();
     let live = running.driver.live.clone();
     let work = async move {
-        let (status, mut fields, error) = match perform(action, &runner, &live).await {
-            Ok(fields) => (StatusCode::OK, fields, None),
-            Err(why) => (StatusCode::CONFLICT, json!({}), Some(why)),
+        let (status, Answer { list, mut fields }, error) = match perform(action, &runner, &live).await {
+            Ok(answer) => (StatusCode::OK, answer, None),
+            Err(why) => (StatusCode::CONFLICT, Answer { list: None, fields: json!({}) }, Some(why)),
         };
         fields["command"] = command.name.into();
         fields["error"] = error.into();
-        (status, printable::json(&fields))
+
+        match list {
+            Some(list) => (status, list.finish(&fields)),
+            None => (status, printable::json(&fields)),
+        }
     };
     match shared.control.run_with(work).await {
         Ok((status, output)) => {
@@ -150,11 +160,18 @@ pub(super) async fn run(shared: &Shared, command: &'static Command, post: bool, 
     }
 }
 
-async fn perform(action: Action, runner: &CommandRunner, live: &Live) -> Result<Value, String> {
-    Ok(match action {
+async fn perform(action: Action, runner: &CommandRunner, live: &Live) -> Result<Answer, String> {
+    let mut list = None;
+    let fields = match action {
         Action::Reload(mode) => json!(live.reload(mode)?),
-        Action::List(selection) => json!(runner.sessions(selection).await),
-        Action::ListPast => json!({"past": runner.past_clients().await?}),
+        Action::List(selection) => {
+            list = Some(runner.sessions(selection).await);
+            json!({"blocked": runner.blocked().await})
+        }
+        Action::ListPast => {
+            list = Some(runner.past_clients().await?);
+            json!({})
+        }
         Action::Owner(path) => {
             let (session, znode) = runner.owner_of(&path)?;
             json!({"id": format!("{session:#x}"), "znode": znode})
@@ -173,5 +190,6 @@ async fn perform(action: Action, runner: &CommandRunner, live: &Live) -> Result<
             json!({"blocked": runner.blocked().await})
         }
         Action::Report => runner.member_report(),
-    })
+    };
+    Ok(Answer { list, fields })
 }
