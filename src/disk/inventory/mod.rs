@@ -122,9 +122,14 @@ impl Inventory {
     /// Java server does not write that file, but leaves the snapshot of its SNAP sync in the gap. The start of an epoch
     /// is not a transaction, so a snapshot of that name proves nothing.
     pub(crate) fn follows(&self, last: Zxid, next: Zxid) -> bool {
-        let is_between =
-            |snapshot: &Listed| last < snapshot.zxid && snapshot.zxid < next && snapshot.zxid.counter() > 0;
-        next == last.next() || self.watermark.follows(last, next) && !self.snapshots.iter().any(is_between)
+        let has_snapshot = || self.snapshots_between(last, next).iter().any(|snapshot| snapshot.zxid.counter() > 0);
+        next == last.next() || self.watermark.follows(last, next) && !has_snapshot()
+    }
+
+    /// The snapshots after `last` and before `next`, oldest first.
+    fn snapshots_between(&self, last: Zxid, next: Zxid) -> &[Listed] {
+        let later = &self.snapshots[self.snapshots.partition_point(|snapshot| snapshot.zxid <= last)..];
+        &later[..later.partition_point(|snapshot| snapshot.zxid < next)]
     }
 
     /// The last transaction of each SNAP sync that `durableZxid` records, oldest first.

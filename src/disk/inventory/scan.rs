@@ -63,8 +63,7 @@ impl Inventory {
             snapshot.zxid.counter() > 0
                 || !self.watermark.links(last, next) && snapshot.has_change_between(disk, last, snapshot.zxid)
         };
-        let mut between = self.snapshots.iter().filter(|snapshot| last < snapshot.zxid && snapshot.zxid < next);
-        between.rfind(has_unlogged).map(|snapshot| snapshot.zxid)
+        self.snapshots_between(last, next).iter().rfind(has_unlogged).map(|snapshot| snapshot.zxid)
     }
 }
 
@@ -84,10 +83,13 @@ impl Scanned {
         let until = until.or_else(|| Some(files.end_of_logs(disk).ok()??.zxid)).unwrap_or(Zxid(i64::MAX));
         let logs = Vec::from_iter(files.logs_after(after).iter().filter(|log| log.zxid <= until));
 
-        let sizes = Vec::from_iter(logs.iter().map(|log| length(disk, &log.path).unwrap_or(0)));
+        let mut bytes_before = vec![0];
+        for (at, log) in logs.iter().enumerate() {
+            bytes_before.push(bytes_before[at] + length(disk, &log.path).unwrap_or(0));
+        }
         let show = |zxid, offset| {
             let finished = logs.partition_point(|log| log.zxid <= zxid).saturating_sub(1);
-            show(sizes[..finished].iter().sum::<u64>() + offset, sizes.iter().sum());
+            show(bytes_before[finished] + offset, bytes_before[logs.len()]);
         };
 
         while let Some(error) = self.read_to_failure(disk, files, (after, until), visit, show)? {

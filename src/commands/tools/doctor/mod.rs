@@ -482,14 +482,16 @@ fn check_fuzzy_range(recovered: &Recovered, report: &mut Report) {
 /// kept the snapshot, so that uncommitted transactions can reappear (ZOOKEEPER-4837).
 fn check_unlogged_changes(recovered: &Recovered, report: &mut Report) {
     let base = recovered.snapshot.as_ref().map(|(name, _)| name.name.as_str());
+    let mut ranges = Vec::from_iter(report.logs.iter().filter_map(|log| log.file.range));
+    ranges.sort_unstable();
+
     let mut found = Vec::new();
     for snapshot in
         report.snapshots.iter().filter(|snapshot| snapshot.summary.is_ok() && snapshot.latest > snapshot.file.zxid)
     {
-        let logged = |log: &LogReport| {
-            log.file.range.is_some_and(|(first, last)| first <= snapshot.latest && last > snapshot.file.zxid)
-        };
-        if Some(snapshot.file.name().as_str()) == base || report.logs.iter().any(logged) {
+        let begun = &ranges[..ranges.partition_point(|(first, _)| *first <= snapshot.latest)];
+        let is_logged = begun.iter().rev().any(|(_, last)| *last > snapshot.file.zxid);
+        if Some(snapshot.file.name().as_str()) == base || is_logged {
             continue;
         }
         let text = format!(
