@@ -54,7 +54,7 @@ const RULES: &[(&str, &str)] = &[
         "wire consensus::moves consensus::rehearsal consensus::summary consensus::zab consensus::election",
     ),
     ("consensus::membership", "mutant wire config disk consensus::zab"),
-    ("survey", "config os::dial security::tls disk wire consensus::rehearsal"),
+    ("survey", "config os::dial security::tls disk wire consensus::rehearsal policy::guard"),
     ("state::tree", "wire lineage security::auth"),
     (
         "state::engine",

@@ -93,7 +93,7 @@ super::accepted_table::with_further_keys! {
 }
 "Limits" {
     max_client_cnxns: i32 = Key::cfg("maxClientCnxns", Int, "60", Now),
-        "Maximum connections from one IP address; 0 means unlimited.";
+        "Maximum connections from one IP address, for each certificate and SASL user; 0 means unlimited.";
     max_cnxns: i32 = Key::prop("maxCnxns", IntOrDefault, "0", Now),
         "Maximum connections on one client port; 0 means unlimited.";
     global_outstanding_limit: i32 = Key::prop("globalOutstandingLimit", IntOrDefault, "1000", Now),

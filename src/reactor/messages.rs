@@ -177,4 +177,6 @@ pub(crate) struct Turn {
     pub audited: Vec<audit::Event>,
     /// Entries for the record of clients.
     pub writers: Vec<super::Writer>,
+    /// Connections that have proven a SASL user, for `maxClientCnxns`.
+    pub sasl_logins: Vec<(Number, String)>,
 }

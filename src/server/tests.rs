@@ -1,7 +1,7 @@
 //! Whole servers in this process, on loopback.
 
 use super::*;
-use crate::client::{Client, CreateMode, Options};
+use crate::client::{Client, CreateMode, Login, Options};
 use crate::config::SystemProperties;
 use crate::disk::FolderLock;
 use crate::member::{Member, Mode};
@@ -12,11 +12,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 fn start(directory: &Path, more: &str) -> Server {
+    start_with(directory, more, &SystemProperties::default())
+}
+
+fn start_with(directory: &Path, more: &str, system: &SystemProperties) -> Server {
     let text = format!(
         "dataDir={}\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n{more}",
         directory.display()
     );
-    let config = Config::parse(text.as_bytes(), &directory.join("zoo.cfg"), &SystemProperties::default());
+    let config = Config::parse(text.as_bytes(), &directory.join("zoo.cfg"), system);
     Server::start(&config.unwrap()).unwrap()
 }
 
@@ -88,6 +92,34 @@ fn a_connection_beyond_the_limits_gets_a_four_letter_word_and_no_session() {
         }
         server.stop().unwrap();
     }
+}
+
+#[test]
+fn a_sasl_user_at_its_connection_limit_is_disconnected_and_does_not_lock_out_another() {
+    let directory = tempfile::tempdir().unwrap();
+    let jaas = directory.path().join("jaas.conf");
+    let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+    let clients = ["blog", "shop"].map(|user| format!("{user} {{ {module} username={user} password=pw; }};"));
+    std::fs::write(&jaas, format!("Server {{ {module} user_blog=pw user_shop=pw; }};\n{}", clients.join("\n")))
+        .unwrap();
+    let jaas = ("java.security.auth.login.config", jaas.to_str().unwrap());
+
+    let more = "maxClientCnxns=1\nfips-mode=false";
+    let server = start_with(directory.path(), more, &SystemProperties::of([jaas]));
+    let connect = async |user: &str| {
+        let login = Login::of(&SystemProperties::of([jaas, ("zookeeper.sasl.clientconfig", user)])).unwrap();
+        Client::connect_as(&[server.address()], &Options::default(), login).await.unwrap()
+    };
+
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let (blog, _events) = connect("blog").await;
+        let (leaked, _events) = connect("blog").await;
+        assert!(leaked.exists("/", false).await.is_err());
+
+        let (shop, _events) = connect("shop").await;
+        assert!(shop.exists("/", false).await.is_ok() && blog.exists("/", false).await.is_ok());
+    });
+    server.stop().unwrap();
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! How many more clients a server can take, and whether the other members could take those of one that stops. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
 use super::can_stop::Refusal;
 use super::status::{Status, servers};
+use crate::policy::guard::Source;
 
-/// The addresses that a report covers on each port.
+/// The addresses, and the sources, that a report covers on each port.
 const BUSIEST_MAX: usize = 16;
 
 /// What limits the new clients of one server. A limit of 0 is none.
@@ -33,22 +33,50 @@ pub(crate) struct PortLoad {
     pub connections: u64,
     /// The connections of the busiest addresses. A report names no client, so an address is only a hash of one byte.
     pub busiest: Vec<(u8, u64)>,
+    /// The same by address and login. `None` if the server counts by address alone, as releases up to 2.0.0 do.
+    pub busiest_sources: Option<Vec<(u8, u64)>>,
 }
 
 impl PortLoad {
-    pub(crate) fn of(mut by_address: Vec<(IpAddr, u64)>) -> PortLoad {
-        let connections = by_address.iter().map(|(_, count)| count).sum();
-        by_address.sort_unstable_by_key(|(address, count)| (std::cmp::Reverse(*count), *address));
+    pub(crate) fn of(by_source: &[(Source, u64)]) -> PortLoad {
+        let address_of = |source: &Source| source.address.to_canonical().to_string();
+        let name_of = |source: &Source| match source.login.as_deref() {
+            Some(login) => {
+                let [certificate, user] = [&login.certificate, &login.sasl_user].map(|it| it.as_deref().unwrap_or(""));
+                format!("{} {certificate} {user}", address_of(source))
+            }
+            None => address_of(source),
+        };
 
-        // Of two addresses with the same hash, the busier one stays.
-        let hash = |address: &IpAddr| crc32fast::hash(address.to_canonical().to_string().as_bytes()) as u8;
-        let busiest = by_address.iter().take(BUSIEST_MAX).rev().map(|(address, count)| (hash(address), *count));
-        PortLoad { connections, busiest: BTreeMap::from_iter(busiest).into_iter().collect() }
+        PortLoad {
+            connections: by_source.iter().map(|(_, count)| count).sum(),
+            busiest: busiest(by_source, address_of),
+            busiest_sources: Some(busiest(by_source, name_of)),
+        }
     }
 
-    fn connections_from(&self, hash: u8) -> u64 {
-        self.busiest.iter().find(|(other, _)| *other == hash).map_or(0, |(_, count)| *count)
+    /// The busiest sources if they are wanted and known, and otherwise the busiest addresses.
+    fn counts(&self, by_source: bool) -> &[(u8, u64)] {
+        match &self.busiest_sources {
+            Some(sources) if by_source => sources,
+            _ => &self.busiest,
+        }
     }
+}
+
+/// Sums the connections by name, and returns the largest sums with the hashes of their names.
+fn busiest(by_source: &[(Source, u64)], name_of: impl Fn(&Source) -> String) -> Vec<(u8, u64)> {
+    let mut sums = BTreeMap::<String, u64>::new();
+    for (source, count) in by_source {
+        *sums.entry(name_of(source)).or_default() += count;
+    }
+    let mut sums = Vec::from_iter(sums);
+    sums.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+
+    // Of two names with the same hash, the busier one stays.
+    let largest = sums.iter().take(BUSIEST_MAX).rev();
+    let hashed = largest.map(|(name, count)| (crc32fast::hash(name.as_bytes()) as u8, *count));
+    BTreeMap::from_iter(hashed).into_iter().collect()
 }
 
 /// The members to which clients could move. One whose intake is not known is taken to have room.
@@ -118,9 +146,15 @@ impl Takers<'_> {
         takers.check_room(load.connections, "", "maxCnxns", |intake| {
             room(intake.total_max, intake.ports[port].as_ref()?.connections)
         })?;
-        load.busiest.iter().try_for_each(|&(hash, count)| {
+
+        // The hashes of sources and of addresses cannot be compared. A count by address never finds too much room.
+        let others = takers.0.iter().filter_map(|(_, intake)| (*intake)?.ports[port].as_ref());
+        let by_source = others.chain([load]).all(|load| load.busiest_sources.is_some());
+
+        load.counts(by_source).iter().try_for_each(|&(hash, count)| {
             takers.check_room(count, " from one address", "maxClientCnxns", |intake| {
-                room(intake.per_address_max, intake.ports[port].as_ref()?.connections_from(hash))
+                let same = intake.ports[port].as_ref()?.counts(by_source).iter().find(|(other, _)| *other == hash);
+                room(intake.per_address_max, same.map_or(0, |(_, used)| *used))
             })
         })
     }
@@ -156,7 +190,7 @@ mod tests {
 
     /// A server with `maxClientCnxns=60`, and these connections from the host 10.0.0.`host`.
     fn plain(host: u8, count: u64) -> Intake {
-        let load = PortLoad::of(vec![([10, 0, 0, host].into(), count)]);
+        let load = PortLoad::of(&[(Source::new([10, 0, 0, host].into()), count)]);
         Intake { ports: [Some(load), None], per_address_max: 60, ..Intake::default() }
     }
 
@@ -183,6 +217,24 @@ mod tests {
             [Some(plain(1, 60)), None],
         ] {
             assert_eq!(refusal(&plain(1, 41), others), "");
+        }
+    }
+
+    #[test]
+    fn logins_at_one_address_have_their_own_room_unless_a_member_counts_by_address() {
+        let of = |user| {
+            let load = PortLoad::of(&[(Source::new([10, 0, 0, 1].into()).with_sasl_user(user), 60)]);
+            Intake { ports: [Some(load), None], ..plain(1, 0) }
+        };
+        let older = |user| {
+            let mut intake = of(user);
+            intake.ports[0].as_mut().unwrap().busiest_sources = None;
+            intake
+        };
+
+        assert_eq!(refusal(&of("shop"), [Some(of("blog")), Some(of("blog"))]), "");
+        for (own, other) in [(of("shop"), of("shop")), (of("shop"), older("blog")), (older("shop"), of("blog"))] {
+            assert!(refusal(&own, [Some(other.clone()), Some(other)]).contains("room for only 0"));
         }
     }
 

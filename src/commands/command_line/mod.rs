@@ -267,8 +267,11 @@ fn run(arguments: &[String]) -> ExitCode {
         Command::FourLetter(args) => tools::finish(|out| four_letter::run(&args, out)),
         Command::Top(args) => ExitCode::from(top::execute(*args, environment)),
         Command::Tools(command) => {
-            let ask =
-                tools::Questions { reliance: ensemble::own_ensemble::reliance, past_clients: ensemble::past_clients };
+            let ask = tools::Questions {
+                reliance: ensemble::own_ensemble::reliance,
+                sessions: ensemble::own_ensemble::sessions_of,
+                past_clients: ensemble::past_clients,
+            };
             tools::finish(|out| tools::execute(command, &ask, out))
         }
         Command::Dev(args) => dev::execute(&args),

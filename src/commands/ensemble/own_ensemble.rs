@@ -7,12 +7,17 @@ use super::census::{AdminArgs, Census};
 use super::{Failure, Target, acls, in_session, refusals};
 use crate::client::{Client, Error};
 use crate::commands::connect::ConnectArgs;
+use crate::commands::http::{AdminUrl, Request};
 use crate::commands::own_server::own_secure_port;
 use crate::commands::tools::Reliance;
 use crate::commands::tools::setup::{Installed, Members, Tenant};
-use crate::survey::{ConfinementMode, MemberStatus, Prober, SecretsReport, Session, Status, TLS_RESPONSE_TIMEOUT};
+use crate::os::local_socket::Process;
+use crate::survey::{
+    ConfinementMode, MemberStatus, Prober, SecretsReport, Session, SessionListing, Status, TLS_RESPONSE_TIMEOUT,
+};
 
 const TREE_TIMEOUT: Duration = Duration::from_secs(60);
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 /// HBase has this znode in its top znode.
 const OF_HBASE: &str = "hbaseid";
 /// HDFS and YARN have one of these two levels below their top znode.
@@ -82,6 +87,19 @@ impl Members for OwnEnsemble {
             observed.extend(refusals::listing(&target, member).map_err(text)?.rules.into_keys());
         }
         Ok((census.sessions.into_values().collect(), observed))
+    }
+}
+
+/// The sessions that are connected to one server on this host. It is asked on its local socket, which needs no login.
+pub(crate) fn sessions_of(pid: u32) -> Result<Vec<Session>, String> {
+    let url = AdminUrl::of_process(Process { pid, namespace: None });
+    let request =
+        Request { method: "GET", command: "sessions", authorization: None, tls: None, timeout: LISTING_TIMEOUT };
+    let response = url.send(&request).map_err(|error| format!("{}: {error}", url.server))?;
+
+    match serde_json::from_slice::<SessionListing>(response.body()) {
+        Ok(listing) if response.status == 200 => Ok(listing.sessions),
+        _ => Err(format!("{} does not list its sessions", url.server)),
     }
 }
 

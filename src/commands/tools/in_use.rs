@@ -19,6 +19,12 @@ pub(super) fn evidence(dirs: &Dirs) -> Option<String> {
         .or_else(|| process_scan::log_writer(dirs))
 }
 
+/// The process id of the Oxkeeper server that runs on these directories.
+pub(super) fn server_of(dirs: &Dirs) -> Option<u32> {
+    let mut pids = FolderLock::is_taken(&dirs.snapshots).then(process_scan::command_lines)?.map(|(pid, _)| pid);
+    pids.find(|pid| process_scan::is_server(*pid) && process_scan::is_server_of(*pid, dirs))
+}
+
 /// Locks the directories for a tool that changes them. Fails if a server is using them.
 pub(super) fn hold(dirs: &Dirs) -> Result<FolderLock, Failure> {
     refuse_if_held(dirs)?;

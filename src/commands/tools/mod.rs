@@ -223,13 +223,14 @@ pub(crate) fn finish(command: impl FnOnce(&mut Output) -> Result<u8, Failure>) -
 /// What the tools can ask of a running ensemble.
 pub(crate) struct Questions {
     pub reliance: AskReliance,
+    pub sessions: preflight::AskSessions,
     pub past_clients: history::AskMembers,
 }
 
 /// Runs a command; the result is the exit code.
 pub(crate) fn execute(command: Command, ask: &Questions, out: &mut Output) -> Result<u8, Failure> {
     match command {
-        Command::Check(args) => preflight::run(&args, ask.reliance, out),
+        Command::Check(args) => preflight::run(&args, ask, out),
         Command::Snapshot(command) => snapshot::run(command, out),
         Command::Txnlog(command) => txnlog::run(command, out),
         Command::Backup(args) => backup::backup(&args, out),

@@ -4,6 +4,7 @@
 mod changed_defaults;
 mod for_java;
 mod java_confinement;
+mod java_connections;
 mod java_gaps;
 mod java_members;
 mod security;
@@ -22,7 +23,7 @@ use super::log_check::{Category, Finding, Level};
 use super::output::{Failure, Output};
 use super::tool_disk::abandoned_staging;
 use super::user::User;
-use super::{disk_trouble, in_use};
+use super::{Questions, disk_trouble, in_use};
 use crate::commands::tools::installation::{
     SERVICE_ENVIRONMENT, default_source, is_quick_start, is_read_only_for_unit, is_service, is_unit_config,
     load_config, parse_path, service_environment, unit_user,
@@ -36,6 +37,7 @@ use crate::server::{DataSummary, certificate_obstacles, dry_run_recovery, dry_ru
 use crate::wire::printable;
 use for_java::Release;
 pub(crate) use java_confinement::{AskReliance, Reliance};
+pub(crate) use java_connections::AskSessions;
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Check {
@@ -60,12 +62,13 @@ pub(crate) struct Check {
     json: bool,
 }
 
-pub(super) fn run(args: &Check, ask: AskReliance, out: &mut Output) -> Result<u8, Failure> {
+pub(super) fn run(args: &Check, ask: &Questions, out: &mut Output) -> Result<u8, Failure> {
     let (mut findings, mut advice) = inspect(args);
     if let Some(release) = args.for_java
         && let Ok(config) = load_config(&args.file, &own_properties(&args.file, &args.properties))
     {
-        advice.extend(java_confinement::advice(release, &args.file, &config, ask));
+        advice.extend(java_confinement::advice(release, &args.file, &config, ask.reliance));
+        findings.extend(java_connections::findings(release, &config, ask.sessions));
     }
 
     let is_hidden = is_hidden_from_caller(&args.file);

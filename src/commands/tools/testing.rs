@@ -82,6 +82,7 @@ pub(super) fn tool<S: AsRef<str>>(arguments: &[S]) -> (u8, Vec<u8>, String) {
     let mut out = Output::to(shared.clone());
     let ask = super::Questions {
         reliance: || Err("no ensemble is running".into()),
+        sessions: |_| Err("no server".into()),
         past_clients: |_, _, _| Err(Failure::new("no server")),
     };
     let (code, text) = match super::execute(cli.command, &ask, &mut out) {

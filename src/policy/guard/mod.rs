@@ -7,6 +7,7 @@
 mod budget;
 mod client_pattern;
 mod client_rates;
+mod connections;
 mod footprint;
 mod hits;
 mod rate;
@@ -15,6 +16,7 @@ mod subject;
 pub(crate) use budget::{Budget, Budgets, Shortage, Usage};
 pub(crate) use client_pattern::ClientPattern;
 pub(crate) use client_rates::ClientRates;
+pub(crate) use connections::{ConnectionCounts, ConnectionLimits, Source};
 pub(crate) use footprint::Footprint;
 pub(crate) use hits::{ACTIVE_MS, Limit, LimitHits};
 pub(crate) use rate::{PrefixRates, Rate, Rates};

@@ -193,6 +193,7 @@ impl Reactor {
                     return self.flush_and_close(number, CloseReason::Blocked, turn);
                 }
                 self.send_token(number, xid, last.as_deref(), turn);
+                turn.sasl_logins.push((number, user));
             }
             Err(why) => {
                 self.stats.identities_refused += 1;
@@ -208,6 +209,19 @@ impl Reactor {
                 self.flush_and_close(number, CloseReason::AuthFailed, turn);
             }
         }
+    }
+
+    /// Closes a connection whose SASL user is at `maxClientCnxns`. The client still gets the end of its exchange, and
+    /// then tries another member. After a failed or broken exchange, it would give up for good.
+    pub(crate) fn close_over_limit(&mut self, number: Number, user: &str, now_ms: i64, turn: &mut Turn) {
+        let Some(connection) = self.connections.get(number) else { return };
+        if let Some(withheld) = self.log.pass(Topic::TooManyConnections, now_ms) {
+            let from = connection.remote.ip();
+            tracing::warn!(user, withheld, "Too many connections from {from} (maxClientCnxns): closing the new one");
+        }
+
+        self.readings.add(metrics::CONNECTION_REJECTED, 1);
+        self.flush_and_close(number, CloseReason::TooManyConnections, turn);
     }
 
     fn send_token(&mut self, number: Number, xid: i32, token: Option<&[u8]>, turn: &mut Turn) {

@@ -21,6 +21,7 @@ pub(in crate::reactor) enum Topic {
     AuthFailed,
     WrongEnsemble,
     SaslFailed,
+    TooManyConnections,
     BadConnectRequest,
     ReadOnlyRefused,
     ClientAhead,

@@ -220,7 +220,7 @@ impl CommandRunner {
             return failures.await.unwrap_or_else(|error| format!("srvr cannot start a thread: {error}\n").into());
         }
         let wants_report = [&word[..], argument].concat() == REPORT_REQUEST;
-        let caller = viewer.address().map(|address| (address, secure));
+        let caller = viewer.source().map(|source| (source, secure));
         if wants_report && self.gives_full_report {
             let runner = self.clone();
             let report = self.statuses.run(async move { serde_json::json!(runner.report_for(caller)).to_string() });

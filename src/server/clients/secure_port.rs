@@ -216,7 +216,7 @@ impl Shared {
         let tls_session = tokio::time::timeout(handshake_timeout(&permit), self.handshake(&socket, peer.ip())).await;
         handshakes.fetch_sub(1, Ordering::Relaxed);
         let error = match tls_session {
-            Ok(Ok(tls_session)) => return self.hand_over(socket, peer, permit, Some(tls_session)),
+            Ok(Ok(tls_session)) => return self.admit_certified(socket, peer, permit, tls_session),
             _ if permit.is_spare() => return self.reactors.reject(&socket, peer),
             Ok(Err(error)) => explain(error),
             Err(_) => io::Error::other("timed out"),
@@ -243,6 +243,18 @@ impl Shared {
                 .map(|()| tls_session)
         };
         blocking(check).await.map_err(io::Error::other)?
+    }
+
+    /// From now on, the connection counts for its certificate, if it has one.
+    fn admit_certified(&self, socket: TcpStream, peer: SocketAddr, permit: Admitted, tls_session: TlsSession) {
+        let permit = match tls_session.name.as_deref() {
+            Some(subject) => permit.with_certificate(subject, &self.reactors.driver.live.config()),
+            None => Some(permit),
+        };
+        match permit {
+            Some(permit) => self.hand_over(socket, peer, permit, Some(tls_session)),
+            None => self.reactors.reject(&socket, peer),
+        }
     }
 
     fn hand_over(&self, socket: TcpStream, peer: SocketAddr, permit: Admitted, tls_session: Option<TlsSession>) {

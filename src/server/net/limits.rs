@@ -1,16 +1,16 @@
-//! Connection limits: per address (`maxClientCnxns`), in total (`maxCnxns`), and by the remaining file descriptors.
+//! Connection limits: per address and login (`maxClientCnxns`), in total (`maxCnxns`), and by the remaining file descriptors.
 
 use crate::config::Config;
 use crate::os::platform;
-use hashbrown::HashMap;
+use crate::policy::guard::{ConnectionCounts, ConnectionLimits, Source};
+use crate::server::locked;
 use rustix::process::{Resource, getrlimit};
 use std::net::IpAddr;
 use std::os::fd::AsRawFd;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Connections beyond the limits that a client port keeps for four-letter words, from one address and in all.
-const SPARES_OF_ADDRESS_MAX: usize = 8;
-const SPARES_MAX: usize = 64;
+const SPARES: ConnectionLimits = ConnectionLimits { per_source: 8, total: 64 };
 
 /// The kinds of connections, by their priority for file descriptors. The last descriptors are reserved for transaction
 /// logs and snapshots, because the server stops if it cannot open a log. Members have the next priority, then the HTTP
@@ -50,34 +50,34 @@ impl PortKind {
     }
 }
 
-#[derive(Debug, Default)]
-struct Counts {
-    by_address: HashMap<IpAddr, usize>,
-    total: usize,
-}
-
 /// Counts connections and admits new ones.
 #[derive(Debug, Clone)]
 pub(crate) struct Connections {
-    per_address_max: usize,
-    total_max: usize,
+    limits: ConnectionLimits,
     secure: bool,
     /// The counts of regular and of spare connections.
-    counts: Arc<[Mutex<Counts>; 2]>,
+    counts: Arc<[Mutex<ConnectionCounts>; 2]>,
 }
 
 /// A connection's permit. Dropping it releases the permit.
 #[derive(Debug)]
 pub(crate) struct Admitted {
-    address: IpAddr,
+    source: Source,
     is_spare: bool,
     connections: Connections,
+}
+
+/// The limits of a client port, which a reload can change.
+fn client_limits(config: &Config) -> ConnectionLimits {
+    let max = |count: i32| usize::try_from(count).unwrap_or(0);
+    ConnectionLimits { per_source: max(config.max_client_cnxns), total: max(config.max_cnxns) }
 }
 
 impl Connections {
     /// A limit of 0 means unlimited.
     pub(crate) fn new(per_address_max: usize, total_max: usize) -> Self {
-        Connections { per_address_max, total_max, secure: false, counts: Arc::default() }
+        let limits = ConnectionLimits { per_source: per_address_max, total: total_max };
+        Connections { limits, secure: false, counts: Arc::default() }
     }
 
     /// For the secure or the plain client port. As in Java, each port counts its connections separately.
@@ -85,49 +85,41 @@ impl Connections {
         Connections { secure, ..Self::new(0, 0) }
     }
 
-    /// A permit on a client port, whose limits a reload can change.
+    /// A permit on a client port.
     pub(crate) fn admit_client(&self, address: IpAddr, config: &Config) -> Option<Admitted> {
-        let max = |count: i32| usize::try_from(count).unwrap_or(0);
-        self.admit_within(address, (max(config.max_client_cnxns), max(config.max_cnxns)), false)
+        self.admit_within(Source::new(address), client_limits(config), false)
     }
 
     /// Returns a permit, unless a limit is reached.
     pub(crate) fn admit(&self, address: IpAddr) -> Option<Admitted> {
-        self.admit_within(address, (self.per_address_max, self.total_max), false)
+        self.admit_within(Source::new(address), self.limits, false)
     }
 
-    /// A permit beyond the limits, for a connection that may only send a four-letter word.
+    /// A permit beyond the limits, for a connection that may only prove a certificate or send a four-letter word.
     pub(crate) fn admit_spare(&self, address: IpAddr) -> Option<Admitted> {
-        self.admit_within(address, (SPARES_OF_ADDRESS_MAX, SPARES_MAX), true)
+        self.admit_within(Source::new(address), SPARES, true)
     }
 
-    /// The regular connections of each address, without the one of a `caller`.
-    pub(crate) fn by_address(&self, caller: Option<IpAddr>) -> Vec<(IpAddr, u64)> {
-        let lock = |at: usize| self.counts[at].lock().unwrap_or_else(PoisonError::into_inner);
-        let is_caller = |address: &IpAddr| Some(address.to_canonical()) == caller.map(|it| it.to_canonical());
-        let has_spare = lock(1).by_address.keys().any(is_caller);
-
-        let others = |(address, count): (&IpAddr, &usize)| {
-            (*address, *count as u64 - u64::from(is_caller(address) && !has_spare))
+    /// The regular connections of each source, without the one of a `caller`.
+    pub(crate) fn by_source(&self, caller: Option<&Source>) -> Vec<(Source, u64)> {
+        let [regular, spare] = &*self.counts;
+        let has_callers_address = |source: &Source| {
+            caller.is_some_and(|caller| caller.address.to_canonical() == source.address.to_canonical())
         };
-        lock(0).by_address.iter().map(others).filter(|(_, count)| *count > 0).collect()
+        let has_spare = locked(spare).by_source().any(|(source, _)| has_callers_address(source));
+
+        let others = |(source, count): (&Source, usize)| {
+            let is_caller = has_callers_address(source) && caller.is_some_and(|caller| caller.login == source.login);
+            (source.clone(), count as u64 - u64::from(is_caller && !has_spare))
+        };
+        locked(regular).by_source().map(others).filter(|(_, count)| *count > 0).collect()
     }
 
-    fn admit_within(
-        &self,
-        address: IpAddr,
-        (per_address_max, total_max): (usize, usize),
-        is_spare: bool,
-    ) -> Option<Admitted> {
-        let mut counts = self.counts[usize::from(is_spare)].lock().unwrap_or_else(PoisonError::into_inner);
-        let from_there = counts.by_address.get(&address).copied().unwrap_or(0);
-        let full = |count: usize, max: usize| max > 0 && count >= max;
-        if full(from_there, per_address_max) || full(counts.total, total_max) {
+    fn admit_within(&self, source: Source, limits: ConnectionLimits, is_spare: bool) -> Option<Admitted> {
+        if !locked(&self.counts[usize::from(is_spare)]).admit(&source, limits) {
             return None;
         }
-        *counts.by_address.entry(address).or_default() += 1;
-        counts.total += 1;
-        Some(Admitted { address, is_spare, connections: self.clone() })
+        Some(Admitted { source, is_spare, connections: self.clone() })
     }
 }
 
@@ -141,19 +133,37 @@ impl Admitted {
     pub(crate) fn is_secure(&self) -> bool {
         self.connections.secure
     }
+
+    /// The permit of a client that has proven a certificate. It is a spare one if that certificate is at its limit.
+    pub(crate) fn with_certificate(mut self, subject: &str, config: &Config) -> Option<Admitted> {
+        let source = self.source.with_certificate(subject);
+        if self.is_spare {
+            return self.connections.admit_within(source, client_limits(config), false).or(Some(self));
+        }
+        if self.transfer(source, config) { Some(self) } else { self.connections.admit_spare(self.source.address) }
+    }
+
+    /// Counts the connection for the SASL user that it has proven. Returns false if that user is at its limit.
+    pub(crate) fn log_in(&mut self, user: &str, config: &Config) -> bool {
+        self.transfer(self.source.with_sasl_user(user), config)
+    }
+
+    fn transfer(&mut self, to: Source, config: &Config) -> bool {
+        let is_admitted = locked(self.counts()).transfer(&self.source, &to, client_limits(config));
+        if is_admitted {
+            self.source = to;
+        }
+        is_admitted
+    }
+
+    fn counts(&self) -> &Mutex<ConnectionCounts> {
+        &self.connections.counts[usize::from(self.is_spare)]
+    }
 }
 
 impl Drop for Admitted {
     fn drop(&mut self) {
-        let mut counts =
-            self.connections.counts[usize::from(self.is_spare)].lock().unwrap_or_else(PoisonError::into_inner);
-        counts.total -= 1;
-        if let Some(count) = counts.by_address.get_mut(&self.address) {
-            *count -= 1;
-            if *count == 0 {
-                counts.by_address.remove(&self.address);
-            }
-        }
+        locked(self.counts()).release(&self.source);
     }
 }
 
@@ -182,13 +192,32 @@ mod tests {
     }
 
     #[test]
+    fn a_certificate_gets_a_regular_permit_exactly_while_it_has_room() {
+        let (port, address) = (Connections::of_port(true), IpAddr::from([10, 0, 0, 1]));
+        let config = Config { max_client_cnxns: 1, max_cnxns: 3, ..Config::default() };
+        let accept = || port.admit_client(address, &config).or_else(|| port.admit_spare(address)).unwrap();
+        let connect = |subject| accept().with_certificate(subject, &config).unwrap();
+
+        let blog = connect("CN=blog");
+        assert!(!blog.is_spare() && connect("CN=blog").is_spare());
+
+        let anonymous = accept();
+        let shop = connect("CN=shop");
+        assert!(!anonymous.is_spare() && accept().is_spare() && !shop.is_spare());
+        assert!(connect("CN=wiki").is_spare(), "maxCnxns holds for all");
+
+        let others = port.by_source(Some(&shop.source));
+        assert!(others.len() == 2 && others.iter().all(|(source, _)| *source != shop.source));
+    }
+
+    #[test]
     fn spare_permits_are_bounded_and_take_no_regular_one() {
         let limits = Connections::new(1, 1);
         let spares = |addresses: u8| {
             Vec::from_iter((0..200).filter_map(|at| limits.admit_spare([10, 0, 0, at % addresses].into())))
         };
-        assert_eq!(spares(1).len(), SPARES_OF_ADDRESS_MAX);
+        assert_eq!(spares(1).len(), SPARES.per_source);
         let held = spares(200);
-        assert!(held.len() == SPARES_MAX && limits.admit([10, 0, 0, 0].into()).is_some());
+        assert!(held.len() == SPARES.total && limits.admit([10, 0, 0, 0].into()).is_some());
     }
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use compact_str::CompactString;
 
 use crate::commands::connect::ConnectArgs;
+use crate::commands::tools::in_use::server_of;
 use crate::commands::tools::output::{Failure, print_diagnostic};
-use crate::disk::{Dirs, FolderLock, folder_of, process_scan};
+use crate::disk::{Dirs, folder_of};
 use crate::survey::{PastClient, session_id};
 use crate::wire::proto::txn::TxnHeader;
 
@@ -55,9 +56,4 @@ impl Clients {
         let earlier = (header.client_id, i64::MIN)..(header.client_id, header.zxid);
         self.0.range(earlier).next_back().map(|(_, entry)| entry)
     }
-}
-
-fn server_of(dirs: &Dirs) -> Option<u32> {
-    let mut pids = FolderLock::is_taken(&dirs.snapshots).then(process_scan::command_lines)?.map(|(pid, _)| pid);
-    pids.find(|pid| process_scan::is_server(*pid) && process_scan::is_server_of(*pid, dirs))
 }

@@ -3,20 +3,19 @@
 use super::CommandRunner;
 use crate::consensus::rehearsal::{self, Rehearsal};
 use crate::member::{Contacts, Member, Mode};
-use crate::policy::guard::ACTIVE_MS;
+use crate::policy::guard::{ACTIVE_MS, Source};
 use crate::server::admin::health::HealthView;
 use crate::server::admin::memory_watch;
 use crate::server::net::limits::PortKind;
 use crate::survey::{BRIEF_FIELD, FINDINGS_FIELD, Intake, Peer, PeerView, PortLoad, Report, Role};
 use crate::telemetry::admin::version;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The newest digest samples that a report holds. They span more transactions than a healthy member lags.
 const DIGESTS_MAX: usize = 100;
 
-/// The address that asks for a report, and whether it uses the secure port.
-type Caller = Option<(IpAddr, bool)>;
+/// The client that asks for a report, and whether it uses the secure port.
+type Caller = Option<(Source, bool)>;
 
 impl CommandRunner {
     /// The lines that `srvr+` adds to the text of `srvr` if the full report is withheld. Earlier releases read only the
@@ -30,7 +29,11 @@ impl CommandRunner {
             ((files.disks(), files.oracle(), runner.intake(caller)), String::new())
         };
         if let Ok(((disks, oracle, mut intake), _)) = self.statuses.run_with(read).await {
-            intake.ports.iter_mut().flatten().for_each(|load| load.busiest.clear());
+            intake
+                .ports
+                .iter_mut()
+                .flatten()
+                .for_each(|load| *load = PortLoad { connections: load.connections, ..PortLoad::default() });
             report.warnings.extend(disks.warnings());
             report.oracle = oracle;
             report.intake = Some(intake);
@@ -68,8 +71,8 @@ impl CommandRunner {
     fn intake(&self, caller: Caller) -> Intake {
         let config = self.driver.live.config();
         let load = |is_secure: bool| {
-            let caller = caller.filter(|(_, secure)| *secure == is_secure).map(|(address, _)| address);
-            PortLoad::of(self.driver.client_ports[usize::from(is_secure)].by_address(caller))
+            let caller = caller.as_ref().filter(|(_, secure)| *secure == is_secure).map(|(source, _)| source);
+            PortLoad::of(&self.driver.client_ports[usize::from(is_secure)].by_source(caller))
         };
 
         let expiry = self.monitor.certificate_expiries().find(|(store, _)| store.starts_with("ssl.keyStore"));

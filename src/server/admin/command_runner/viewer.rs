@@ -1,6 +1,7 @@
 //! Decides which names and session ids the caller of a listing may see. Paths and user names come from other clients'
 //! requests, so they follow the ACLs and the confinement rules. A hidden name or id is replaced; its figures stay visible.
 
+use crate::policy::guard::Source;
 use crate::reactor::Confined;
 use crate::security::auth::Policy;
 use crate::security::auth::confinement::Access;
@@ -47,6 +48,15 @@ impl Viewer {
 
     pub(super) fn address(&self) -> Option<IpAddr> {
         self.identities.iter().find(|id| id.scheme == "ip")?.id.parse().ok()
+    }
+
+    /// What the connection of a four-letter word counts for. It has no SASL user.
+    pub(super) fn source(&self) -> Option<Source> {
+        let source = Source::new(self.address()?);
+        match self.identities.iter().find(|id| id.scheme == "x509") {
+            Some(certificate) => Some(source.with_certificate(&certificate.id)),
+            None => Some(source),
+        }
     }
 
     /// The caller's address and user names, without secrets.

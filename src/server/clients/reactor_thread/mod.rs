@@ -510,7 +510,7 @@ impl EventLoop {
         let number = self.run(|sockets| {
             let name = tls_session.as_ref().and_then(|tls_session| tls_session.name.as_deref());
             let number = sockets.reactor.open_as(peer, name, permit.is_secure(), self.shared.driver.clock.now_ms());
-            sockets.open(number, stream, tls_session);
+            sockets.open(number, stream, tls_session, permit);
             number
         });
         if let Some(word) = word {
@@ -521,8 +521,6 @@ impl EventLoop {
         self.run(|sockets| {
             sockets.report_close(number);
             let stream = sockets.remove(number);
-            // Release the permit first: the client may reconnect as soon as it sees the close.
-            drop(permit);
             if let Some(stream) = &stream {
                 let _ = socket2::SockRef::from(stream).shutdown(std::net::Shutdown::Write);
             }

@@ -5,6 +5,7 @@
 use super::large_writes::LargeWrites;
 use crate::reactor::{ByNumber, Connection, ITERATION_WORK, Number, Reactor, Transport, Turn};
 use crate::server::driver::{Driver, Feeder};
+use crate::server::net::limits::Admitted;
 use crate::server::tls::TlsSession;
 use crate::telemetry::metrics;
 use socket2::SockRef;
@@ -30,6 +31,7 @@ const LAST_READS_MAX: usize = 64;
 struct Slot {
     stream: TcpStream,
     tls_session: Option<TlsSession>,
+    permit: Admitted,
     /// Wakes the connection's task.
     waker: Option<Waker>,
     /// The connection's task is waiting for the socket to become readable.
@@ -99,7 +101,13 @@ impl Sockets {
     }
 
     /// Adds the socket of a connection that the reactor has opened.
-    pub(super) fn open(&mut self, number: Number, stream: TcpStream, tls_session: Option<TlsSession>) {
+    pub(super) fn open(
+        &mut self,
+        number: Number,
+        stream: TcpStream,
+        tls_session: Option<TlsSession>,
+        permit: Admitted,
+    ) {
         let transport = Transport {
             port: stream.local_addr().map_or(0, |address| address.port()),
             is_tls: tls_session.is_some(),
@@ -110,6 +118,7 @@ impl Sockets {
         let slot = Slot {
             stream,
             tls_session,
+            permit,
             waker: None,
             awaits_input: false,
             blocked: false,
@@ -131,10 +140,23 @@ impl Sockets {
         if !self.effects.writers.is_empty() {
             self.driver.client_record.add(self.effects.writers.drain(..), self.driver.clock.wall_ms());
         }
+        if !self.effects.sasl_logins.is_empty() {
+            self.count_logins();
+        }
         if self.are_links_overdue() || self.effects.submissions.len() >= SUBMISSIONS_MAX {
             self.submit();
         }
         self.flush_and_close(input.map(|(number, _)| number));
+    }
+
+    /// Counts each connection for the SASL user that it has just proven.
+    fn count_logins(&mut self) {
+        for (number, user) in std::mem::take(&mut self.effects.sasl_logins) {
+            let Some(slot) = self.slots.get_mut(number) else { continue };
+            if !slot.permit.log_in(&user, &self.driver.live.config()) {
+                self.reactor.close_over_limit(number, &user, self.driver.clock.now_ms(), &mut self.effects);
+            }
+        }
     }
 
     /// Peers wait for no more than [`ITERATION_WORK`], however many clients are ready.
@@ -414,7 +436,9 @@ impl Sockets {
 
     /// Removes a connection's socket and returns it.
     pub(super) fn remove(&mut self, number: Number) -> Option<TcpStream> {
-        let Slot { stream, mut tls_session, .. } = self.slots.remove(number)?;
+        let Slot { stream, mut tls_session, permit, .. } = self.slots.remove(number)?;
+        // Release the permit first: the client may reconnect as soon as it sees the close.
+        drop(permit);
         tls_session.iter_mut().for_each(|tls_session| tls_session.close(&stream));
         Some(stream)
     }
