@@ -16,10 +16,15 @@ struct Fixture {
 impl Fixture {
     /// A server whose small `snapCount` spreads the history over several logs and snapshots.
     fn start() -> Fixture {
+        Fixture::start_with("")
+    }
+
+    /// With these additional lines in zoo.cfg.
+    fn start_with(more: &str) -> Fixture {
         let home = tempfile::tempdir().unwrap();
         let text = format!(
             "dataDir={}\nclientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\nextendedTypesEnabled=true\n\
-             snapCount=20\npreAllocSize=64\nforceSync=no",
+             snapCount=20\npreAllocSize=64\nforceSync=no\n{more}",
             home.path().join("data").display()
         );
         let config = Config::parse(text.as_bytes(), Path::new("zoo.cfg"), &SystemProperties::default()).unwrap();
@@ -312,6 +317,19 @@ fn a_dry_run_of_find_prints_what_the_deletion_prints() {
     assert_eq!(zk.run("cli -q find /l -empty -older 0s -delete", ""), preview);
     assert_eq!(preview.0, 1, "one znode is protected");
     assert_eq!(zk.ok("cli -q ls /l/a").trim(), "[]");
+}
+
+#[test]
+fn setquota_and_status_warn_only_of_a_hard_quota_that_is_not_enforced() {
+    let cases = [("", "-n", false), ("", "-N", true), ("", "-B", true), ("enforceQuota=true", "-B", false)];
+    for (setting, option, warns) in cases {
+        let fixture = Fixture::start_with(setting);
+        fixture.ok("cli -q create /a");
+
+        let (code, _, complaint) = fixture.run(&format!("cli -q setquota {option} 5 /a"), "");
+        let warnings = [complaint, fixture.ok("status")].map(|text| text.contains("enforceQuota=true"));
+        assert_eq!((code, warnings), (0, [warns; 2]), "{setting} {option}");
+    }
 }
 
 #[test]

@@ -65,6 +65,8 @@ pub(crate) struct Report {
     pub peers: Option<PeerView>,
     /// The server was started with its secure client port in its server line.
     pub has_secure_line: bool,
+    /// The server has `enforceQuota=false`. Never true on an observer, because only a leader checks quotas.
+    pub ignores_hard_quotas: bool,
     pub resources: Option<Resources>,
     pub znodes: Option<u64>,
     /// `None` until the server has written to its transaction log.

@@ -8,6 +8,7 @@ use crate::client::{self, Client, Error, Events, Login, Options, addresses};
 use crate::commands::pipeline::{Request, pipelined};
 use crate::os::threads;
 use crate::security::tls::Dialler;
+use crate::survey::{Prober, Report, TLS_RESPONSE_TIMEOUT};
 use crate::wire::proto::ErrorCode;
 use rand::RngExt;
 use rand::seq::SliceRandom;
@@ -208,6 +209,16 @@ impl Session {
                 done = work => Ok(done),
             }
         })
+    }
+
+    /// The status report of the server that the session is connected to.
+    pub(super) fn server_report(&self) -> Option<Report> {
+        let address = self.shared.status.borrow().client.as_ref()?.address();
+
+        // The certificate must match the host name in the connect string.
+        let is_connected = |server: &&String| client::addresses(server).is_ok_and(|all| all.contains(&address));
+        let server = self.shared.settings.servers.iter().find(is_connected)?;
+        Prober { tls: self.shared.settings.tls.clone(), timeout: TLS_RESPONSE_TIMEOUT }.report(server).ok()
     }
 
     /// Waits for a connection. Fails if the session has ended, or after a round in which no server was reachable.

@@ -88,7 +88,13 @@ pub(super) fn set(cx: &Context, args: &Parsed) -> Result<(), Failure> {
     }
     no_quota_below(cx, path)?;
     no_quota_above(cx, path)?;
-    write(cx, path, &requested)
+    write(cx, path, &requested)?;
+
+    let is_hard = requested.iter().any(|(key, _)| [COUNT_HARD, BYTES_HARD].contains(key));
+    if is_hard && cx.session.server_report().is_some_and(|report| report.ignores_hard_quotas) {
+        cx.print_diagnostic("warning: this hard quota is not enforced; that needs enforceQuota=true on all members");
+    }
+    Ok(())
 }
 
 /// Parses the limits in the options.

@@ -121,19 +121,33 @@ pub(super) fn ephemerals(tree_lock: &TreeLock, listing_budget: &mut ListingBudge
     by_owner.into_iter().collect()
 }
 
-/// Limits and usage of each namespace that has quotas, summed: nodes allowed, bytes allowed, nodes, bytes. A hard limit
-/// takes precedence over a soft one (`QuotaMetricsUtils`).
-pub(in crate::server) fn quotas(tree_lock: &TreeLock) -> BTreeMap<String, [i64; 4]> {
+/// The subtrees that have a quota, as far as the limits allow.
+fn quota_prefixes(tree_lock: &TreeLock) -> Vec<String> {
     let mut bytes = 0;
-    let prefixes: Vec<String> = tree_lock.read(|tree| {
+    tree_lock.read(|tree| {
         let prefixes = tree.quota_prefixes().take(QUOTAS_MAX).take_while(|prefix| {
             bytes += prefix.len();
             bytes <= QUOTA_PATH_BYTES_MAX
         });
         prefixes.map(str::to_owned).collect()
+    })
+}
+
+pub(super) fn has_hard_quota(tree_lock: &TreeLock) -> bool {
+    let mut is_found = false;
+    in_steps(tree_lock, quota_prefixes(tree_lock), |tree, prefix| {
+        let (limit, _) = tree.quota(&prefix);
+        is_found = limit.count_hard_limit > -1 || limit.byte_hard_limit > -1;
+        !is_found
     });
+    is_found
+}
+
+/// Limits and usage of each namespace that has quotas, summed: nodes allowed, bytes allowed, nodes, bytes. A hard limit
+/// takes precedence over a soft one (`QuotaMetricsUtils`).
+pub(in crate::server) fn quotas(tree_lock: &TreeLock) -> BTreeMap<String, [i64; 4]> {
     let mut all = BTreeMap::<String, [i64; 4]>::new();
-    in_steps(tree_lock, prefixes, |tree, prefix| {
+    in_steps(tree_lock, quota_prefixes(tree_lock), |tree, prefix| {
         let key = metrics::namespace_of(&prefix).map(metrics::key_of);
         if let Some(key) = key.filter(|key| all.len() < metrics::KEYS_MAX || all.contains_key(*key)) {
             let (limit, usage) = tree.quota(&prefix);

@@ -1,6 +1,6 @@
 //! This server's [`Report`], for `oxkeeper status` and the web page. It may wait briefly for a disk, so it runs on a worker.
 
-use super::CommandRunner;
+use super::{CommandRunner, listing};
 use crate::consensus::rehearsal::{self, Rehearsal};
 use crate::member::{Contacts, Member, Mode};
 use crate::policy::guard::{ACTIVE_MS, Source};
@@ -23,18 +23,20 @@ impl CommandRunner {
     pub(super) async fn brief_report_lines(self: &Arc<Self>, caller: Caller) -> Option<String> {
         let mut report = self.reports_findings.then(|| self.brief_report(1))?;
         report.resources = Some(memory_watch::resources(self.driver.budget.memory()));
-        let runner = self.clone();
+        let (runner, ignores_quotas) = (self.clone(), report.ignores_hard_quotas);
         let read = async move {
             let files = &runner.monitor.files;
-            ((files.disks(), files.oracle(), runner.intake(caller)), String::new())
+            let quota_warning = runner.quota_warning(ignores_quotas);
+            ((files.disks(), files.oracle(), runner.intake(caller), quota_warning), String::new())
         };
-        if let Ok(((disks, oracle, mut intake), _)) = self.statuses.run_with(read).await {
+        if let Ok(((disks, oracle, mut intake, quota_warning), _)) = self.statuses.run_with(read).await {
             intake
                 .ports
                 .iter_mut()
                 .flatten()
                 .for_each(|load| *load = PortLoad { connections: load.connections, ..PortLoad::default() });
             report.warnings.extend(disks.warnings());
+            report.warnings.extend(quota_warning);
             report.oracle = oracle;
             report.intake = Some(intake);
         }
@@ -94,6 +96,7 @@ impl CommandRunner {
         let disks = self.monitor.files.disks();
         let mut brief = self.brief_report(own_connections);
         brief.warnings.extend(disks.warnings());
+        brief.warnings.extend(self.quota_warning(brief.ignores_hard_quotas));
 
         let role = brief.role;
         let (zxid, digest) = driver.tree.read(|tree| (tree.zxid(), tree.digest_enabled().then(|| tree.digest())));
@@ -139,6 +142,12 @@ impl CommandRunner {
         warnings
     }
 
+    /// It may read many quotas, so it needs a worker.
+    fn quota_warning(&self, ignores_hard_quotas: bool) -> Option<String> {
+        let is_misleading = ignores_hard_quotas && listing::has_hard_quota(&self.driver.tree);
+        is_misleading.then(|| "does not enforce the hard quotas that are set; that needs enforceQuota=true".into())
+    }
+
     /// The part that names no other host, and says no more about the data than `srvr`. It reads no file.
     fn brief_report(&self, own_connections: usize) -> Report {
         let (driver, id) = (&self.driver, self.settings.server_id);
@@ -182,6 +191,7 @@ impl CommandRunner {
             peers: contacts.map(peer_view),
             budgets_reached: driver.budget.shortages().map(|shortage| shortage.key().into()).collect(),
             warnings: self.warnings(own_connections),
+            ignores_hard_quotas: role != Role::Observer && !driver.live.config().enforce_quota,
             has_quorum_tls: driver.live.config().ssl_quorum,
             setup_stage: driver.live.config().setup_stage,
             refuses_clients: !driver.serves_clients(),
