@@ -55,7 +55,10 @@ const RULES: &[(&str, &str)] = &[
         "wire consensus::moves consensus::rehearsal consensus::summary consensus::zab consensus::election",
     ),
     ("consensus::membership", "mutant wire config disk consensus::zab"),
-    ("survey", "config os::dial security::tls disk wire consensus::rehearsal consensus::successor consensus::zab"),
+    (
+        "survey",
+        "config os::dial security::tls disk wire policy::guard consensus::rehearsal consensus::successor consensus::zab",
+    ),
     ("state::tree", "wire lineage security::auth"),
     (
         "state::engine",

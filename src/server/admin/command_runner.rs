@@ -1,6 +1,7 @@
 //! Answers four-letter words and admin commands: gathers what the command's table entry needs, and lets `admin` render
 //! it. Commands whose cost grows with the data run on a [`Worker`]; each reactor reports its own connections.
 
+mod json_list;
 pub(in crate::server) mod listing;
 mod sessions;
 mod status;
@@ -8,6 +9,7 @@ mod viewer;
 mod watches;
 mod worker;
 
+pub(in crate::server) use json_list::JsonList;
 pub(in crate::server) use listing::ListingBudget;
 pub(in crate::server) use sessions::{Purpose, Selection};
 pub(in crate::server) use viewer::Viewer;
@@ -218,7 +220,7 @@ impl CommandRunner {
             return failures.await.unwrap_or_else(|error| format!("srvr cannot start a thread: {error}\n").into());
         }
         let wants_report = [&word[..], argument].concat() == REPORT_REQUEST;
-        let caller = viewer.address().map(|address| (address, secure));
+        let caller = viewer.source().map(|source| (source, secure));
         if wants_report && self.gives_full_report {
             let runner = self.clone();
             let report = self.statuses.run(async move { serde_json::json!(runner.report_for(caller)).to_string() });
