@@ -5,10 +5,15 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
+import pytest
+from harness import programs
 from harness.admin import move_leader, with_admin_servers
 from harness.client import Client
 from harness.ensemble import IDLE_MS, OX3
+from harness.faults import slow_disk
 from harness.scenarios import scenarios
+
+from .secure import configure
 
 VERSION_OFFSET = 32
 
@@ -79,8 +84,24 @@ def idle_leader_moves(kinds: dict[int, str]) -> str:
         ensemble.end()
 
 
+def slow_successor_leads(kinds: dict[int, str]) -> str:
+    """Each epoch file takes the successor longer than a silent one would be given (SICK-6)."""
+    ensemble, admin = with_admin_servers(kinds, IDLE_MS)
+    ensemble.prefix = lambda n: [*programs.installed("slow_disk"), str(ensemble.members[n].disk_control)]
+    with ensemble:
+        for n in kinds:
+            configure(ensemble, n, ["initLimit=30"])
+        ensemble.start_led_by_3()
+
+        with slow_disk(ensemble.members[2], 1.5):
+            assert move_leader(admin[3], 2) == 200, ensemble.tail(3)
+        assert ensemble.leader() == 2, ensemble.tail(1)
+        return "the others waited for it"
+
+
 test = scenarios([
     ("ox-leader-moves", leader_moves, OX3),
     ("ox-idle-leader-moves", idle_leader_moves, OX3),
+    ("ox-slow-successor-leads", slow_successor_leads, OX3, pytest.mark.root, pytest.mark.needs("cc")),
     ("leader-moves-to-java", leader_moves, {1: "ox", 2: "java", 3: "ox"}),
 ])

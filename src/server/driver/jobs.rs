@@ -1,6 +1,6 @@
-//! Runs the core's disk jobs outside its lock: a barrier on the thread whose step asked for it, the others on the job
-//! thread. A job that fails ends the server. Must not depend on file formats or their order:
-//! [`crate::disk::procedures`] does.
+//! Runs the core's disk jobs outside its lock: a barrier on the thread whose step asked for it, unless that thread
+//! hands it over, and the others on the job thread. A job that fails ends the server. Must not depend on file formats or
+//! their order: [`crate::disk::procedures`] does.
 
 use super::{Driver, State};
 use crate::disk::StoreError;

@@ -2,7 +2,7 @@
 
 use super::links::Network;
 use super::{Driver, State, keepalive};
-use crate::member::{Input, Member};
+use crate::member::{Input, Job, Member};
 use crate::server::disk_threads::Host;
 use crate::server::disk_threads::disk_metrics::DiskMetrics;
 use crate::server::disk_threads::snapshots::Snapshotter;
@@ -32,6 +32,8 @@ impl Driver {
         self.register_for_reloads(peers.as_deref());
         let (driver, for_jobs, (sender, jobs)) = (self.clone(), snapshotter.clone(), channel());
         let job_thread = disk_thread("jobs".into(), move || driver.run_jobs(jobs, &for_jobs))?;
+        let (driver, (to_barriers, barriers)) = (self.clone(), channel());
+        disk_thread("barriers".into(), move || barriers.into_iter().for_each(|job| driver.take_over_barrier(job)))?;
         let (to_keepalive, from_timer) = channel();
         if peers.is_some() {
             let interval = Duration::from_millis(self.member(Member::keepalive_interval_ms).unsigned_abs());
@@ -47,7 +49,7 @@ impl Driver {
         self.step_locked(state, Input::Start);
         let driver = self.clone();
         disk_thread("timer".into(), move || {
-            driver.run_timer(&disk_metrics, to_keepalive);
+            driver.run_timer(&disk_metrics, to_keepalive, to_barriers);
             driver.disconnect();
             driver.finish_disk_work(job_thread, &snapshotter);
         })
@@ -70,7 +72,7 @@ impl Driver {
         job_thread.wait();
         // A restore that has no result by now has not been applied. Dropping the sender fails it.
         self.lock().restore = None;
-        // A barrier job may still be running on the thread whose step produced it.
+        // A barrier job may still be running on another thread.
         while self.member(Member::is_blocked) && !self.group.is_cancelled() {
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -82,8 +84,14 @@ impl Driver {
         i64::from(self.storage.config().tick_time_ms)
     }
 
-    /// Sleeps until the core's next deadline, and one tick at most, so that a pause of the process is noticed.
-    fn run_timer(&self, disk_metrics: &DiskMetrics, to_keepalive: Sender<keepalive::TimerRun>) {
+    /// Sleeps until the core's next deadline, and one tick at most, so that a pause of the process is noticed. It hands
+    /// its barrier jobs over, because reports and leases have deadlines while the disk is slow too.
+    fn run_timer(
+        &self,
+        disk_metrics: &DiskMetrics,
+        to_keepalive: Sender<keepalive::TimerRun>,
+        to_barriers: Sender<Job>,
+    ) {
         let mut woke_ms = self.clock.now_ms();
         loop {
             let mut state = self.lock();
@@ -107,7 +115,10 @@ impl Driver {
             self.stall.wakes(slept_ms, planned_ms, now_ms);
             woke_ms = now_ms;
             if state.member.next_deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
-                self.step_locked(state, Input::Timeout);
+                if let (_, Some(barrier)) = self.step_together(state, [Input::Timeout]) {
+                    // The receiver is gone only if the server has failed.
+                    let _ = to_barriers.send(barrier);
+                }
             } else {
                 drop(state);
             }

@@ -139,8 +139,8 @@ impl Host for Driver {
 
     fn loan_ended(&self, is_stall: bool) {
         let barrier = self.lock().barrier_for_lender.take();
-        if let Some(done) = barrier.and_then(|job| self.run_barrier(job)) {
-            self.step(Input::JobDone(done));
+        if let Some(job) = barrier {
+            self.take_over_barrier(job);
         }
         self.wait_for_core(is_stall);
     }

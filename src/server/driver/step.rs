@@ -38,6 +38,13 @@ impl Driver {
         wants_packets
     }
 
+    /// Runs a barrier job that another thread has handed over.
+    pub(super) fn take_over_barrier(&self, job: Job) {
+        if let Some(done) = self.run_barrier(job) {
+            self.step(Input::JobDone(done));
+        }
+    }
+
     /// Takes a step for each input, and then carries out the outputs of all. Returns whether more packets may be read,
     /// and a barrier job that the caller must run or hand over.
     pub(super) fn step_together(
