@@ -249,11 +249,11 @@ pub(crate) enum Transfer {
 #[derive(Debug)]
 pub(crate) enum Job {
     /// Writes an epoch file durably, and beside it the state of self-healing. Answer: [`Done::Saved`].
-    WriteEpoch(EpochFile, i64, Option<MemberState>),
+    WriteEpoch(EpochFile, i64, Option<Box<MemberState>>),
     /// Passes the change to the driver's `Membership`, which saves it. Answer: [`Done::Saved`].
     SaveMembership(Box<MembershipChange>),
     /// Saves the state of self-healing. Answer: [`Done::Saved`].
-    SaveMemberState(MemberState),
+    SaveMemberState(Box<MemberState>),
     /// Sets all snapshots and logs aside for this reason, before a [`Job::InstallSnapshot`]. Answer: [`Done::Saved`].
     /// No purge removes them if they may be the only copy of acknowledged writes. They stay ordinary history if they
     /// are an intact prefix of the snapshot `prefix_of`.

@@ -121,10 +121,12 @@ impl Quorum {
 
         for change in self.arbiter.take_changes() {
             cx.emit(match change {
-                Change::SaveState(state) => Output::Job(Job::SaveMemberState(state)),
+                Change::SaveState(state) => Output::Job(Job::SaveMemberState(Box::new(state))),
                 Change::SaveCommitted(known) => Output::SaveCommitted(known),
                 Change::LowerCommitted(known) => Output::Job(Job::LowerCommitted(known)),
-                Change::WriteEpoch(file, epoch, state) => Output::Job(Job::WriteEpoch(file, epoch, state)),
+                Change::WriteEpoch(file, epoch, state) => {
+                    Output::Job(Job::WriteEpoch(file, epoch, state.map(Box::new)))
+                }
                 Change::SetDataAside { reason, is_only_copy, prefix_of } => {
                     Output::Job(Job::SetDataAside { reason, is_only_copy, prefix_of })
                 }

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 /// An item in the job thread's FIFO queue.
-#[expect(clippy::large_enum_variant, reason = "only a few tasks wait at a time")]
 pub(super) enum Task {
     /// A job of the core, with the leader's link if the job receives a snapshot.
     Job(Job, Option<Link>),
@@ -65,7 +64,7 @@ impl Driver {
 
         let saved = match job {
             Job::WriteEpoch(file, epoch, state) => {
-                self.storage.save_epoch(file, epoch, state.as_ref()).map_err(in_control_file)
+                self.storage.save_epoch(file, epoch, state.as_deref()).map_err(in_control_file)
             }
             Job::SaveMembership(change) => self.save_membership(*change),
             Job::SaveMemberState(state) => self.storage.save_member_state(&state).map_err(in_control_file),

@@ -284,7 +284,7 @@ impl World {
             Job::WriteEpoch(file, epoch, state) => {
                 self.risk_power_cut(p.n, 0.03, 14);
                 self.nodes[p.n].wrote_epoch_at = self.now;
-                storage.save_epoch(file, epoch, state.as_ref())?;
+                storage.save_epoch(file, epoch, state.as_deref())?;
                 self.check().epoch_written(p, file, epoch);
                 Done::Saved
             }
