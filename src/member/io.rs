@@ -71,7 +71,7 @@ pub(crate) enum Input {
     Vote { from: ServerId, notification: Notification, extension: Option<Extension> },
     /// A voter's election port cannot be reached, or has closed its connection.
     VoterUnreachable(ServerId),
-    /// A leader hands over to this server, or to any. See [`super::Member::successor`].
+    /// A leader hands over to this server, or to the one that [`crate::consensus::successor`] chooses.
     MoveLeader(Option<ServerId>),
     /// A fresh rehearsal is wanted. [`super::Member::rehearsal`] has its result once it has ended.
     Rehearse,

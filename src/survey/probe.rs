@@ -135,7 +135,8 @@ impl Prober {
         }
     }
 
-    /// If a voter cannot rehearse, has all try new TLS connections with their loaded certificates, for [`Status::can_stop`].
+    /// If a voter cannot rehearse, has all try new TLS connections with their loaded certificates, for
+    /// [`Status::can_stop_despite`].
     pub(crate) fn try_handshakes(&self, status: &mut Status) {
         if status.rehearsal.as_ref().is_none_or(|rehearsal| rehearsal.unable.is_empty()) {
             return;
